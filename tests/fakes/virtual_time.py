@@ -49,6 +49,7 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
         monkeypatch.setattr(
             "weave_cli.engine.async_client.threading", SimpleNamespace(Lock=lambda: _Lock(self))
         )
+        monkeypatch.setattr("weave_cli.engine.inspections.Thread", self._make_thread)
         receive = socket.socket.recv_into
 
         def wait_and_receive(sock, *arguments):

@@ -134,6 +134,9 @@ class Docker:
         assert function.__qualname__.startswith("NetworkKeeper._reconnect"), f"{function} is not modelled"
         return []  # containers refer to their network by name
 
+    async def read_many(self, read, on_unlocked):
+        return await self.call(read)
+
     def read_containers(self, read):
         by_id = {}
         for container in self._select(read):

@@ -14,7 +14,7 @@ from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, PLUGIN_DRIVERS
 from weave_cli.base.reporter import Reporter
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
-from weave_cli.engine.facts import RunningContainer, read_networks
+from weave_cli.engine.facts import RunningContainer, read_endpoints, read_networks
 from weave_cli.engine.recovery import prepare_reconnect
 from weave_cli.host.devices.guest import read_guest
 from weave_cli.host.netlink.netns import read_interfaces
@@ -53,12 +53,16 @@ def list_assigned_by_docker(client: Docker) -> Iterator[UsedAddress]:
         for row in lookup.list_network_rows(client)
         if (row.get("IPAM") or {}).get("Driver") in PLUGIN_DRIVERS and row.get("Scope") != "swarm"
     }
-    for row in lookup.list_container_rows(client):
+    rows = lookup.list_container_rows(client)
+    with_fixed = (row for row in rows if any(entry.is_fixed for entry in read_endpoints(row)))
+    responsive = {details["Id"] for details in lookup.inspect_rows(client, with_fixed).details}
+    for row in rows:
         for entry in read_networks(row).values():
             if entry.get("NetworkID") in names and entry.get("IPAddress"):
                 address = parse_address(entry["IPAddress"])
                 network = names[entry["NetworkID"]]
                 is_fixed = bool((entry.get("IPAMConfig") or {}).get("IPv4Address"))
+                has_options = is_fixed and row["Id"] in responsive
                 yield UsedAddress(
                     cidr=Cidr(address, entry["IPPrefixLen"]),
                     owner=format_address(address),  # the plugin uses the address as the owner
@@ -66,7 +70,7 @@ def list_assigned_by_docker(client: Docker) -> Iterator[UsedAddress]:
                     assigned_by=AddressSource.DOCKER,
                     network=network,
                     is_fixed=is_fixed,
-                    connect_options=_read_connect_options(client, row["Id"], network) if is_fixed else (),
+                    connect_options=_read_connect_options(client, row["Id"], network) if has_options else (),
                 )
 
 

@@ -11,6 +11,8 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from weave_cli.attach.address_use import list_attached, list_exposed
+from weave_cli.base.atomic_files import replace_file
+from weave_cli.base.directories import make_directory
 from weave_cli.base.errors import WeaveError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.names import EXPOSE_OWNER, EXTERN_OWNER
@@ -21,6 +23,7 @@ from weave_cli.deploy.services import find_service
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import RunningContainer
+from weave_cli.engine.listed import read_listed
 from weave_cli.host.system.run_directory import SAVED_NAMES
 from weave_cli.net.addresses import format_address, parse_address
 from weave_cli.router_api.report.reports import Report
@@ -59,7 +62,8 @@ def _list_added(client: Docker, report: Report) -> Iterator[_Name]:
     """This host's names, without those that are registered again automatically."""
     if "DNS" not in report:
         return
-    containers = {container.id: container for container in lookup.list_running(client)}
+    inspected = lookup.inspect_rows(client, lookup.list_container_rows(client))
+    containers = {entry.id: entry for entry in (*inspected.running, *map(read_listed, inspected.busy))}
     for entry in report["DNS"]["Entries"] or ():
         name = _Name(entry["Hostname"], entry["Address"], entry["ContainerID"])
         # IPv6 names follow from those for IPv4.
@@ -85,9 +89,10 @@ def _write(names: list[_Name]) -> None:
     discard_names()
     if names:
         path = on_host(SAVED_NAMES)
-        path.parent.mkdir(exist_ok=True)
-        with path.open("x") as file:  # follows no symlink: routers before 0.3.0 can write here
-            json.dump([(name.fqdn, name.address, name.owner, name.pid) for name in names], file)
+        make_directory(path.parent, mode=0o755)
+        rows = [(name.fqdn, name.address, name.owner, name.pid) for name in names]
+        # It follows no symlink: routers before 0.3.0 can write here.
+        replace_file(path, json.dumps(rows).encode(), mode=0o600)
 
 
 def _read() -> list[_Name]:
@@ -99,7 +104,12 @@ def restore_names(client: Docker, api: RouterClient, reporter: Reporter) -> None
     """Add the saved names whose owners still exist to a router that has just started."""
     try:
         names = _read()
-        owners = {(container.id, container.pid) for container in lookup.list_running(client)}
+        inspected = lookup.inspect_rows(client, lookup.list_container_rows(client))
+        owners = {(container.id, container.pid) for container in inspected.running}
+        owners |= {
+            (name.owner, name.pid) for name in names for row in inspected.busy if row["Id"] == name.owner
+        }
+        owners |= {(container.id, 0) for container in inspected.running}  # it was busy when they were saved
         exposed = {format_address(used.cidr.address) for used in list_exposed()}
         for name in names if api.find_domain() is not None else ():
             is_exposed = name.owner == EXPOSE_OWNER and name.address in exposed

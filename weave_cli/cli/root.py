@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from weave_cli.base.busy_containers import collect_busy
 from weave_cli.base.error_codes import Code, ExitStatus
 from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.base.interrupts import Interrupted
@@ -137,7 +138,13 @@ def run(arguments: Sequence[str]) -> int:
     _open_closed_streams()
     output = Output()
     try:
-        status = _run(arguments, output)
+        with collect_busy() as busy:
+            status = _run(arguments, output)
+        if busy:
+            output.notice(
+                f"Skipped the details of busy containers: {', '.join(sorted(busy.values()))}."
+                " Docker locks a container during 'docker cp', for example."
+            )
         output.finish()
         sys.stdout.flush()
         return status

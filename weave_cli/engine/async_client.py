@@ -8,20 +8,26 @@ from __future__ import annotations
 import asyncio
 import logging
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Concatenate, Final, ParamSpec, TypeVar
 
 from weave_cli.base.backoff import Backoff
+from weave_cli.base.busy_containers import collect_busy
 from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.tasks import in_thread
 from weave_cli.engine.client import Docker, open_docker
 from weave_cli.engine.events import Event, EventStream
+from weave_cli.engine.facts import RunningContainer, read_running
+from weave_cli.engine.inspections import SHORT_WAIT_S, STAGGER_S
+from weave_cli.engine.lookup import inspect_when_unlocked
 
 log = logging.getLogger(__name__)
 
 P = ParamSpec("P")
 T = TypeVar("T")
+#: Its result is None if the container is not running. It raises DockerError.
+Inspection = asyncio.Task[RunningContainer | None]
 
 _MIN_BACKOFF_S: Final = 1.0
 _BACKOFF_FACTOR: Final = 1.5
@@ -34,6 +40,8 @@ class AsyncDockerClient:
         self._client: Docker | None = None
         self._client_lock = threading.Lock()
         self._disconnected_at: float | None = float("-inf")
+        self._sent: dict[str, Inspection] = {}
+        self._unsent: dict[str, Inspection] = {}
 
     def away_s(self) -> float:
         """Seconds since Docker closed its event stream; 0 while it is open."""
@@ -45,6 +53,51 @@ class AsyncDockerClient:
     ) -> T:
         """Run `function` with a client in a thread. Raises DockerError."""
         return await in_thread(lambda: function(self._get_client(), *args, **kwargs), "docker")
+
+    async def read_many(self, read: Callable[[Docker], T], on_unlocked: Callable[[], None]) -> T:
+        """Like `call`, for a function that skips busy containers. Calls `on_unlocked` as each responds."""
+
+        def run(client: Docker) -> tuple[T, Iterable[str]]:
+            with collect_busy() as busy:
+                return read(client), busy
+
+        result, skipped = await self.call(run)
+        for container_id in skipped:
+            self.inspect(container_id).add_done_callback(
+                lambda task: None if task.cancelled() else on_unlocked()
+            )
+        return result
+
+    def inspect(self, container_id: str) -> Inspection:
+        """Inspect a container, however long it is busy. Callers share the task, and must not cancel it.
+
+        A container has one request at a time. One that is already sent may be outdated, so another follows.
+        """
+        if container_id not in self._unsent:
+            inspection = asyncio.create_task(self._inspect_next(container_id))
+            # Keeps asyncio from logging an error that no caller has needed.
+            inspection.add_done_callback(lambda task: task.cancelled() or task.exception())
+            self._unsent[container_id] = inspection
+        return self._unsent[container_id]
+
+    async def inspect_many(self, ids: Iterable[str]) -> dict[str, Inspection]:
+        """Return the inspections that finish within a moment. The other containers are busy."""
+        inspections = {}
+        for container_id in ids:
+            inspections[container_id] = self.inspect(container_id)
+            await asyncio.wait([inspections[container_id]], timeout=STAGGER_S)
+        if inspections:
+            await asyncio.wait(inspections.values(), timeout=SHORT_WAIT_S)
+        return {key: inspection for key, inspection in inspections.items() if inspection.done()}
+
+    async def _inspect_next(self, container_id: str) -> RunningContainer | None:
+        if container_id in self._sent:
+            await asyncio.wait([self._sent[container_id]])
+        self._sent[container_id] = self._unsent.pop(container_id)
+        try:
+            return read_running(await self.call(inspect_when_unlocked, container_id))
+        finally:
+            del self._sent[container_id]
 
     async def follow_events(
         self, on_subscribed: Callable[[], None], on_event: Callable[[Event], None]

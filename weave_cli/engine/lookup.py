@@ -7,34 +7,53 @@ from __future__ import annotations
 
 import json
 import logging
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from functools import lru_cache
+from copy import copy
+from functools import lru_cache, partial
 from http import HTTPStatus
-from typing import Any
+from typing import Any, Final, NamedTuple, cast
 from urllib.parse import quote
 
 from docker import APIClient
 from docker.errors import NotFound, NullResource
 
+from weave_cli.base.busy_containers import note_busy
 from weave_cli.base.errors import DockerError
 from weave_cli.base.names import SWARM_DRIVER
 from weave_cli.base.settings import Settings
 from weave_cli.engine.client import Docker, docker_api
 from weave_cli.engine.errors import QueryError, UnexpectedResponseError
 from weave_cli.engine.facts import (
+    Facts,
     OurContainer,
     RunningContainer,
     is_wrapper,
     no_such_container,
     read_our_container,
+    read_row_name,
     read_running,
     require_running,
 )
+from weave_cli.engine.inspections import BUSY_AFTER_S, inspect_each
 from weave_cli.engine.managed_spec import ManagedPlugin, read_managed
 from weave_cli.engine.sdk import send_request
 
 log = logging.getLogger(__name__)
+
+_UNUSED_ID: Final = "0" * 64
+
+
+class Inspected(NamedTuple):
+    """The result of `inspect_rows`."""
+
+    details: list[dict[str, Any]]
+    busy: list[Facts]
+    """The rows of the containers that did not respond. They still exist."""
+
+    @property
+    def running(self) -> list[RunningContainer]:
+        return list(filter(None, map(read_running, self.details)))
 
 
 def _inspect(
@@ -61,13 +80,37 @@ def inspect_container(docker: Docker | Settings, name_or_id: str) -> dict[str, A
     return _inspect(docker, f"container {name_or_id}", lambda api: api.inspect_container(name_or_id))
 
 
+def inspect_when_unlocked(docker: Docker | Settings, container_id: str) -> dict[str, Any] | None:
+    """Inspect a container without a timeout. A repeated request would wait in Docker next to the first."""
+
+    def read(api: APIClient) -> object:
+        unlimited = copy(api)
+        unlimited.timeout = cast(int, None)
+        return unlimited.inspect_container(container_id)
+
+    return _inspect(docker, f"container {container_id}", read)
+
+
+def inspect_rows(
+    docker: Docker | Settings, rows: Iterable[Facts], *, limit_s: float = BUSY_AFTER_S
+) -> Inspected:
+    """Inspect the containers in these rows of `docker ps`, and pass the busy ones to `note_busy`."""
+    by_id = {row["Id"]: row for row in rows}
+    probe = partial(inspect_container, docker, _UNUSED_ID)
+    results = inspect_each(partial(inspect_listed, docker), by_id, probe, limit_s)
+    busy = [row for key, row in by_id.items() if key not in results]
+    for row in busy:
+        note_busy(row["Id"], read_row_name(row) or row["Id"][:12])
+    return Inspected(list(filter(None, results.values())), busy)
+
+
 def inspect_listed(docker: Docker | Settings, container_id: str) -> dict[str, Any] | None:
     """Inspect one of many containers; None if it is gone, or so damaged that Docker cannot inspect it.
 
     Such a container must not stop the work on the others. Errors that concern them all are still raised.
     """
     try:
-        return inspect_container(docker, container_id)
+        return inspect_when_unlocked(docker, container_id)
     except QueryError as error:
         if error.status != HTTPStatus.INTERNAL_SERVER_ERROR:
             raise
@@ -112,22 +155,14 @@ def find_running(docker: Docker | Settings, name_or_id: str) -> RunningContainer
     return read_running(inspect_container(docker, name_or_id))
 
 
-def find_listed_running(docker: Docker | Settings, container_id: str) -> RunningContainer | None:
-    """Like `find_running`, but for one of many containers: see `inspect_listed`."""
-    return read_running(inspect_listed(docker, container_id))
-
-
 def get_running(docker: Docker | Settings, name_or_id: str) -> RunningContainer:
     """Return a running container. Raises NotRunningError if it is stopped, DockerError if it is missing."""
     return require_running(inspect_container(docker, name_or_id), name_or_id)
 
 
-def list_running(docker: Docker | Settings) -> Iterator[RunningContainer]:
-    """Yield all running containers that Docker can inspect, newest first."""
-    for row in list_container_rows(docker):
-        container = find_listed_running(docker, row["Id"])
-        if container is not None:
-            yield container
+def list_running(docker: Docker | Settings) -> list[RunningContainer]:
+    """Return the running containers that are neither busy nor damaged, newest first."""
+    return inspect_rows(docker, list_container_rows(docker)).running
 
 
 def list_ids(docker: Docker | Settings) -> frozenset[str]:

@@ -51,7 +51,8 @@ def find_advice(client: Docker, bridge: Mapping[str, Any], settings: HostSetting
     if not differences or gateway_network.is_replaceable(client, bridge):
         return None
     endpoints = bridge.get("Containers") or {}
-    members = sorted(filter(None, (lookup.inspect_listed(client, key) for key in endpoints)), key=_name)
+    rows = (row for row in lookup.list_container_rows(client, all=True) if row["Id"] in endpoints)
+    members = sorted(lookup.inspect_rows(client, rows).details, key=_name)
     by_option = {difference.option: difference for difference in differences}
     binding = by_option.get(BINDING_OPTION)
     mtu = by_option.get(MTU_OPTION)
@@ -149,10 +150,10 @@ def _describe_fix(
 def _list_guests(client: Docker, owners: Sequence[Facts]) -> Iterator[str]:
     """Yield the containers in the network namespaces of the owners, which a restart would cut off."""
     modes = {f"container:{key}" for owner in owners for key in (owner["Id"], _name(owner))}
-    for row in lookup.list_container_rows(client):
-        is_guest = (row.get("HostConfig") or {}).get("NetworkMode") in modes
-        guest = lookup.inspect_listed(client, row["Id"]) if is_guest else None
-        if guest is not None and not guest["HostConfig"].get("AutoRemove"):
+    rows = lookup.list_container_rows(client)
+    guests = (row for row in rows if (row.get("HostConfig") or {}).get("NetworkMode") in modes)
+    for guest in lookup.inspect_rows(client, guests).details:
+        if not guest["HostConfig"].get("AutoRemove"):
             yield _name(guest)
 
 

@@ -10,6 +10,7 @@ import asyncio
 import logging
 from collections.abc import Collection, Mapping, Sequence, Set
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final
 
 from weave_cli.attach.registrar.dns_names import DnsName, make_names
@@ -17,11 +18,12 @@ from weave_cli.attach.registrar.registrar import Registrar
 from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.base.errors import StoreError
 from weave_cli.base.names import HOST_LINK_PREFIX, host_link
-from weave_cli.engine.async_client import AsyncDockerClient
+from weave_cli.engine.async_client import AsyncDockerClient, Inspection
 from weave_cli.engine.client import Docker
 from weave_cli.engine.docker_network import list_subnets
 from weave_cli.engine.events import Event, NetworkEvent
 from weave_cli.engine.facts import NetworkEndpoint, RunningContainer
+from weave_cli.engine.inspections import BUSY_AFTER_S
 from weave_cli.engine.lookup import list_network_rows
 from weave_cli.host.devices.container_links import read_peer_addresses
 from weave_cli.host.devices.veth import is_link_present
@@ -127,22 +129,30 @@ class PluginRegistrar(Registrar):
             if event.network_id not in self._networks:
                 self._networks = await self._docker.call(list_scopes, self._drivers)
         elif event.action == "disconnect" and event.container_id in self._names:
-            await self._update(event.container_id)
+            self._update(event.container_id)
+            self._schedule(BUSY_AFTER_S, partial(self._resync_if_busy, event.container_id))
         elif event.action == "destroy":
             self._networks.pop(event.network_id, None)
 
-    async def _update(self, container_id: str, *, old_name: str = "") -> None:
-        self._owned = None
-        await super()._update(container_id, old_name=old_name)
+    async def _resync_if_busy(self, container_id: str) -> None:
+        """Remove the names of a released address even so, because another container may get it."""
+        if container_id in self._names and container_id in self._queue.inspecting.values():
+            self.resync()
 
-    async def _select(self, running: Mapping[str, Set[str]]) -> Collection[str]:
+    async def _update_names(
+        self, inspection: Inspection, *, old_name: str = "", adds_all: bool = False
+    ) -> None:
+        self._owned = None
+        await super()._update_names(inspection, old_name=old_name, adds_all=adds_all)
+
+    async def _select(self, running: Mapping[str, RunningContainer]) -> Collection[str]:
         self._networks = await self._docker.call(list_scopes, self._drivers)
         self._owned = None
         owned = await self._read_owned()
         return [
             container_id
-            for container_id, networks in running.items()
-            if container_id in owned or networks & self._networks.keys()
+            for container_id, listed in running.items()
+            if container_id in owned or any(entry.network_id in self._networks for entry in listed.endpoints)
         ]
 
     async def _find_wanted(self, container: RunningContainer, domain: str) -> Set[DnsName]:

@@ -13,7 +13,9 @@ from weave_cli.base.clock import read_steady
 from weave_cli.base.names import COMPONENT_LABEL
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.events import Event
-from weave_cli.engine.lookup import find_listed_running
+from weave_cli.engine.inspections import SHORT_WAIT_S
+from weave_cli.engine.listed import read_listed
+from weave_cli.engine.lookup import inspect_rows, list_container_rows
 
 #: Docker reports the next signal of one command within this time. The docker CLI stops 50 containers at a
 #: time, so it also sends signals after a container has exited.
@@ -49,13 +51,16 @@ class StoppingContainers:
         if self._docker.away_s() > 0:  # no more events would arrive
             return False
         while self._signalled:
-            container_id = next(iter(self._signalled))
-            container = await self._docker.call(find_listed_running, container_id)
-            self._signalled.discard(container_id)
-            if container is None:
+            ids = sorted(self._signalled)
+            rows = await self._docker.call(list_container_rows, filters={"id": ids})
+            inspected = await self._docker.call(inspect_rows, rows, limit_s=SHORT_WAIT_S)
+            containers = [*inspected.running, *map(read_listed, inspected.busy)]
+            self._signalled.difference_update(ids)
+            if len(containers) < len(ids):
                 self._exited_at = read_steady()
-            elif COMPONENT_LABEL not in container.labels and self._signals.time_left(
-                container, read_steady()
-            ):
-                self._stopping.add(container_id)
+            for container in containers:
+                if COMPONENT_LABEL not in container.labels and self._signals.time_left(
+                    container, read_steady()
+                ):
+                    self._stopping.add(container.id)
         return bool(self._stopping) or read_steady() < self._exited_at + QUIET_S

@@ -76,7 +76,7 @@ class ProxyRegistrar(Registrar):
     def _has_names(self, container_id: str) -> bool:
         return True  # registered during attach
 
-    async def _select(self, running: Mapping[str, Set[str]]) -> Collection[str]:
+    async def _select(self, running: Mapping[str, RunningContainer]) -> Collection[str]:
         return self._tracked.intersection(running) if self._wants_dns else ()
 
     async def _find_wanted(self, container: RunningContainer, domain: str) -> Set[DnsName]:

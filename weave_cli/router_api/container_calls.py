@@ -29,9 +29,13 @@ def remove_container(container: str) -> Call[None]:
     return Call(method="DELETE", path=make_path("container", container), read=responses.check_present)
 
 
-def list_containers() -> Call[list[ContainerRecord]]:
-    """The records that were put on this host; empty if the router keeps none. The report has all hosts'."""
-    return Call(method="GET", path="/container", accept=JSON_TYPE, read=_read_containers)
+def list_containers(*, with_former: bool = False) -> Call[list[ContainerRecord]]:
+    """The records that were put on this host; empty if the router keeps none. The report has all hosts'.
+
+    with_former: include those that a restarted router still serves from its previous run.
+    """
+    path = "/container?former=true" if with_former else "/container"
+    return Call(method="GET", path=path, accept=JSON_TYPE, read=_read_containers)
 
 
 def list_discovery() -> Call[list[DiscoveryStatus] | None]:

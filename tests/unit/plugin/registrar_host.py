@@ -71,6 +71,8 @@ class Host:
 
         self.registrar._queue.put_nowait(finish)
         await is_done.wait()
+        if self.registrar._queue.inspecting:
+            await self.wait_for_queue()
 
     async def wait_for_names(self, container: FakeContainer, *names: str) -> None:
         await until(lambda: self.router.fqdns(container.id) == sorted(names))

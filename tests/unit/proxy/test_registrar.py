@@ -44,6 +44,8 @@ class Host:
 
         self.registrar._queue.put_nowait(meet)
         await meet()
+        if self.registrar._queue.inspecting:
+            await self.flush()
 
     @asynccontextmanager
     async def without_router(self) -> AsyncIterator[None]:

@@ -15,7 +15,7 @@ from weave_cli.engine.attachments import RUNNING_STATES, list_networks_using, re
 from weave_cli.engine.client import Docker, read_engine_facts
 from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.engine.facts import CONTAINER_ID, read_networks, read_row_name
-from weave_cli.engine.lookup import list_container_rows, list_running
+from weave_cli.engine.lookup import inspect_rows, list_container_rows
 from weave_cli.host.devices.bridge_addresses import list_addresses_or_warn
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.net.addresses import Cidr, format_address, is_address6, is_ipv6, parse_address, parse_cidr
@@ -46,9 +46,16 @@ def read_containers(client: Docker, drivers: Collection[str], ids: Collection[st
 
 
 def read_usage(
-    client: Docker, owned: Mapping[str, Sequence[Cidr]], drivers: Collection[str], read: Read
+    client: Docker,
+    owned: Mapping[str, Sequence[Cidr]],
+    drivers: Collection[str],
+    read: Read,
+    keys: Collection[Key],
 ) -> Usage:
-    """Complete the router's records with the state of changed containers, or with all that is in use."""
+    """Complete the router's records with the state of changed containers, or with all that is in use.
+
+    keys: those of the table, which still identify the addresses of busy containers.
+    """
     rows = _list_rows(client, () if read.is_full else read.changed)
     usage = Usage(
         owned=owned,
@@ -57,7 +64,7 @@ def read_usage(
     )
     if not read.is_full:
         return usage
-    on_interfaces = _read_attached(client, trusted={} if read.is_resync else owned)
+    on_interfaces = _read_attached(client, keys, trusted={} if read.is_resync else owned)
     if not drivers:
         return replace(usage, on_interfaces=on_interfaces)
     networks = list_networks_using(client, drivers)
@@ -83,7 +90,9 @@ def is_container_running(client: Docker, container: str) -> bool:
     return any(row.get("State") in RUNNING_STATES for row in _list_rows(client, [container]))
 
 
-def _read_attached(client: Docker, trusted: Mapping[str, Sequence[Cidr]]) -> dict[Key, Cidr]:
+def _read_attached(
+    client: Docker, keys: Collection[Key], trusted: Mapping[str, Sequence[Cidr]]
+) -> dict[Key, Cidr]:
     """Return the addresses of attached containers, unless the trusted records account for all of them.
 
     The kernel knows only their processes, and finding the containers takes a call to Docker for each.
@@ -105,7 +114,11 @@ def _read_attached(client: Docker, trusted: Mapping[str, Sequence[Cidr]]) -> dic
     }
     if all(entry.cidr.address in recorded for entry in attached):
         return {}
-    ports = {f"{HOST_LINK_PREFIX}{container.pid}": container.id for container in list_running(client)}
+    inspected = inspect_rows(client, list_container_rows(client))
+    busy = {row["Id"] for row in inspected.busy}
+    owners = {key.address: key.container for key in keys if key.container in busy}
+    ports = {entry.port: owners[entry.cidr.address] for entry in attached if entry.cidr.address in owners}
+    ports |= {f"{HOST_LINK_PREFIX}{container.pid}": container.id for container in inspected.running}
     return {
         Key(entry.cidr.address, ports[entry.port]): entry.cidr
         for entry in attached

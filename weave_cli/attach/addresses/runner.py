@@ -10,6 +10,7 @@ import logging
 from collections.abc import Awaitable, Callable, Collection, Coroutine
 from contextlib import ExitStack, suppress
 from dataclasses import replace
+from functools import partial
 from typing import Final, NamedTuple
 
 from weave_cli.attach.addresses.controller import AddressController, Timing
@@ -247,16 +248,23 @@ class AddressRunner:
             case ReadContainers():
                 return await self._docker.call(read_containers, drivers, () if call.is_full else call.changed)
             case ReadUsage():
-                owned = await self._router.list_owned()
-                attached = {*owned, *(entry.container for entry in self.table)}
-                if call.is_full or call.changed & attached:
-                    return await self._docker.call(read_usage, owned, drivers, call)
-                return Usage(owned={})
+                return await self._read_usage(call, drivers)
             case Claim():
                 await self._claim(call)
             case Release():
                 await self._release(call.key)
         return None
+
+    async def _read_usage(self, call: ReadUsage, drivers: Collection[str]) -> Usage:
+        owned = await self._router.list_owned()
+        keys = {entry.key for entry in self.table}
+        if not (call.is_full or call.changed & {*owned, *(key.container for key in keys)}):
+            return Usage(owned={})
+        read = partial(read_usage, owned=owned, drivers=drivers, read=call, keys=keys)
+        # Only a resync claims unknown addresses, so it must be repeated for a busy container.
+        return await (
+            self._docker.read_many(read, self.resync) if call.is_resync else self._docker.call(read)
+        )
 
     async def _claim(self, claim: Claim) -> None:
         if claim.former_owner:

@@ -6,14 +6,14 @@ from collections.abc import Callable, Collection
 from typing import Final
 
 from weave_cli.attach.records import NameScope, list_connected, list_name_scopes, make_details, make_record
+from weave_cli.attach.registrar.last_known import add_inspection, add_record
 from weave_cli.attach.registrar.stop_signals import StopSignals
 from weave_cli.base.clock import read_steady
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.events import Event
 from weave_cli.engine.facts import RunningContainer
-from weave_cli.engine.lookup import find_listed_running
 from weave_cli.router_api.aio import AsyncRouterClient
-from weave_cli.router_api.container_records import Health
+from weave_cli.router_api.container_records import ContainerRecord, Health
 
 _HEALTH_POLL_S: Final = 2.0
 
@@ -23,8 +23,9 @@ class RecordPublisher:
 
     Part of the Registrar. Methods raise DockerError and RouterError.
 
-    Records are not cached, because other processes put them as well. Only a stop signal is reported from the
-    last inspection, because a Docker that is shutting down sends events, but accepts no requests.
+    Records are not cached, because other processes put them as well. The last inspection serves only for a
+    busy container and for a stop signal: a Docker that is shutting down sends events, but accepts no
+    requests.
     """
 
     def __init__(
@@ -33,7 +34,7 @@ class RecordPublisher:
         router: AsyncRouterClient,
         refresh_later: Callable[[str, float], None],
     ) -> None:
-        """Create a publisher. `refresh_later(container_id, delay_s)` schedules a call of `refresh`."""
+        """Create a publisher. `refresh_later(container_id, delay_s)` schedules another inspection."""
         self._refresh_later = refresh_later
         self._stop_signals = StopSignals()
         self._docker = docker
@@ -67,7 +68,15 @@ class RecordPublisher:
         self._published = {record.id for record in await self._router.list_containers()}
         return tuple(self._published)
 
-    async def update(self, container: RunningContainer) -> None:
+    async def complete(self, listed: RunningContainer) -> RunningContainer:
+        """Add what is known about a container to its description from Docker's list."""
+        if inspected := self._inspected.get(listed.id):
+            return add_inspection(listed, inspected)
+        records = await self._router.list_containers(with_former=True)
+        return next((add_record(listed, record) for record in records if record.id == listed.id), listed)
+
+    async def update(self, container: RunningContainer) -> ContainerRecord | None:
+        """Put or remove a container's record, and return it."""
         self.remember(container)
         if any(endpoint.network_id not in self._scopes for endpoint in list_connected(container)):
             self._scopes = await self._docker.call(list_name_scopes)
@@ -81,6 +90,7 @@ class RecordPublisher:
             await self._router.put_container(record, make_details(container))
         elif container.id in self._published:
             await self.remove(container.id)
+        return record
 
     def _poll_health(self, container_id: str) -> None:
         """Schedule an inspection: Docker sends no event if a check fails while it already says unhealthy."""
@@ -89,16 +99,6 @@ class RecordPublisher:
         if self._next_poll_at.get(container_id, now) < now + _HEALTH_POLL_S / 2:
             self._next_poll_at[container_id] = now + _HEALTH_POLL_S
             self._refresh_later(container_id, _HEALTH_POLL_S)
-
-    async def refresh(self, container_id: str) -> None:
-        """Inspect a container, and update or remove its record."""
-        container = await self._docker.call(find_listed_running, container_id)
-        if container is None and container_id in self._published:
-            await self.remove(container_id)
-            # If it has just been restarted, the removed record may be a new one from another process.
-            container = await self._docker.call(find_listed_running, container_id)
-        if container is not None:
-            await self.update(container)
 
     async def remove(self, container_id: str) -> None:
         self._published.discard(container_id)

@@ -5,7 +5,8 @@ the other. They differ in which containers they name and where they read the add
 
 One queue serializes Docker's events and `resync`, which reconciles all names after each subscription and each
 time the router returns. Work is delayed briefly so that it does not compete with `docker run` for CPU: a
-container is inspected shortly after its start, and skipped if it has exited by then.
+container is inspected shortly after its start, and skipped if it has exited by then. The queue does not
+wait for a busy container, whose work follows when it responds.
 
 A record carries the container's health. It is put before the names and removed after them, so that an
 unhealthy container is never briefly in an answer.
@@ -16,24 +17,26 @@ from __future__ import annotations
 import asyncio
 import logging
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Set
-from contextlib import contextmanager
+from collections.abc import Collection, Iterator, Mapping, Set
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from typing import Final
 
 from weave_cli.attach.records import read_network_owner
 from weave_cli.attach.registrar.dns_names import DnsName, read_registered
+from weave_cli.attach.registrar.last_known import add_names
 from weave_cli.attach.registrar.record_publisher import RecordPublisher
 from weave_cli.attach.registrar.router_monitor import RouterMonitor
+from weave_cli.attach.registrar.work_queue import Work, WorkQueue
 from weave_cli.base.errors import DockerError, RouterError
 from weave_cli.daemon.tasks import Tasks
-from weave_cli.engine.async_client import AsyncDockerClient
-from weave_cli.engine.attachments import list_running_networks
+from weave_cli.engine.async_client import AsyncDockerClient, Inspection
 from weave_cli.engine.errors import QueryError
 from weave_cli.engine.events import HEALTH_ACTIONS, ContainerEvent, Event
 from weave_cli.engine.facts import RunningContainer
-from weave_cli.engine.lookup import find_listed_running, find_running
+from weave_cli.engine.listed import read_listed
+from weave_cli.engine.lookup import list_container_rows
 from weave_cli.net.addresses import format_address
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.sync import RouterUnreachableError
@@ -60,12 +63,12 @@ class Registrar(ABC):
         self._router = router
         self._monitor = monitor
         self._records = RecordPublisher(docker, router, self._refresh_record_later)
-        self._queue: asyncio.Queue[Callable[[], Awaitable[None]]] = asyncio.Queue()
+        self._queue = WorkQueue(docker)
         self._signal_reports = Tasks("cannot report a stop signal")
         #: Running containers that may be sidecars.
         self._unclassified: set[str] = set()
         self._has_retry = self._has_resync = False
-        #: Running containers that Docker could not inspect, and for which another attempt is scheduled.
+        #: Running containers that Docker could not inspect, and for which another attempt is pending.
         self._uninspected: set[str] = set()
         #: Containers to inspect once they run.
         self._starting: set[str] = set()
@@ -82,8 +85,8 @@ class Registrar(ABC):
         monitor.add_listener(self.resync)
 
     @abstractmethod
-    async def _select(self, running: Mapping[str, Set[str]]) -> Collection[str]:
-        """The containers that may need names. `running` maps container IDs to their network IDs."""
+    async def _select(self, running: Mapping[str, RunningContainer]) -> Collection[str]:
+        """The containers that may need names. `running` has what Docker's list says, by ID."""
 
     @abstractmethod
     async def _find_wanted(self, container: RunningContainer, domain: str) -> Set[DnsName]:
@@ -105,6 +108,8 @@ class Registrar(ABC):
 
     def on_event(self, event: Event) -> None:
         self._records.on_event(event)
+        if event.action not in HEALTH_ACTIONS:
+            self._queue.invalidate(event.container_id)
         if event.action == "kill" and self._domain is not None:
             # Not in the queue, which may be waiting for a Docker that is shutting down.
             self._signal_reports.start(self._report_signal(event.container_id))
@@ -144,7 +149,7 @@ class Registrar(ABC):
         """
         return None if self._monitor.contact is None else self._monitor.contact.domain
 
-    def _schedule(self, delay_s: float, work: Callable[[], Awaitable[None]]) -> None:
+    def _schedule(self, delay_s: float, work: Work) -> None:
         asyncio.get_running_loop().call_later(delay_s, self._queue.put_nowait, work)
 
     def _compare_later(self) -> None:
@@ -164,7 +169,7 @@ class Registrar(ABC):
             if has_died or container_id in self._starting:
                 self._update_later(container_id, _UPDATE_DELAY_S)
         elif event.action == "rename" and self._has_names(container_id):
-            await self._update(container_id, old_name=event.old_name)
+            self._update(container_id, old_name=event.old_name)
         elif event.action in ("die", "destroy"):
             self._starting.discard(container_id)
             (self._died.add if event.action == "die" else self._died.discard)(container_id)
@@ -179,32 +184,46 @@ class Registrar(ABC):
 
         async def update() -> None:
             if container_id in self._starting:
-                await self._update(container_id)
+                self._update(container_id)
 
         self._starting.add(container_id)
         self._schedule(delay_s, update)
 
-    def _retry_update(self, container_id: str) -> None:
-        """Retry one container while it runs. A lasting error must not keep repeating the full comparison."""
+    def _catch_up(self, container_id: str) -> None:
+        """Update a container that a comparison could not inspect, and retry while it runs.
 
-        async def update() -> None:
+        A lasting error must not keep repeating the full comparison.
+        """
+
+        async def update(inspection: Inspection) -> None:
             self._uninspected.remove(container_id)
             try:
-                await self._update(container_id)
+                await self._update_names(inspection, adds_all=True)
             except QueryError:
-                if container_id in await self._docker.call(list_running_networks):
-                    self._retry_update(container_id)
+                if await self._docker.call(list_container_rows, filters={"id": container_id}):
+                    self._uninspected.add(container_id)
+                    asyncio.get_running_loop().call_later(
+                        _RETRY_S, self._queue.put_inspected, container_id, update
+                    )
 
         if container_id not in self._uninspected:
             self._uninspected.add(container_id)
-            self._schedule(_RETRY_S, update)
+            self._queue.put_inspected(container_id, update)
 
-    async def _update(self, container_id: str, *, old_name: str = "") -> None:
-        """Inspect one container and update its names."""
-        domain = self._domain
+    def _update(self, container_id: str, *, old_name: str = "") -> None:
+        """Inspect one container, and then update its names."""
+        if old_name or self._domain is not None:
+            self._queue.put_inspected(container_id, partial(self._update_names, old_name=old_name))
+
+    async def _update_names(
+        self, inspection: Inspection, *, old_name: str = "", adds_all: bool = False
+    ) -> None:
+        if (container := inspection.result()) is None:
+            return
+        container_id = container.id
         if old_name and self._monitor.contact is None:
             self._renamed.append((container_id, old_name))
-        if domain is None or (container := await self._docker.call(find_running, container_id)) is None:
+        if (domain := self._domain) is None:
             return
         self._starting.discard(container_id)
         await self._put_record(container)
@@ -216,7 +235,7 @@ class Registrar(ABC):
         kept = {name.address for name in wanted}
         for name in sorted(present - wanted):
             await self._remove(name, with_address=name.address not in kept)
-        for name in sorted(wanted - present):
+        for name in sorted(wanted if adds_all else wanted - present):
             await self._add(name)
 
     async def _report_signal(self, container_id: str) -> None:
@@ -227,30 +246,41 @@ class Registrar(ABC):
         if container_id in self._unclassified:
             self._unclassified.remove(container_id)
             if self._domain is not None and not self._records.is_published(container_id):
-                await self._put_sidecar(container_id)
+                self._queue.put_inspected(container_id, self._put_sidecar)
 
-    async def _put_sidecar(self, container_id: str) -> None:
-        if (container := await self._docker.call(find_listed_running, container_id)) is not None:
-            self._records.remember(container)
-            if read_network_owner(container):
-                await self._put_record(container)
+    async def _put_sidecar(self, inspection: Inspection) -> None:
+        with suppress(QueryError):  # it is damaged
+            if (container := inspection.result()) is not None:
+                self._records.remember(container)
+                if read_network_owner(container):
+                    await self._put_record(container)
 
     async def _follow_record(self, event: Event) -> None:
         if self._domain is not None and self._affects_record(event):
-            await self._refresh_record(event.container_id)
+            self._refresh_record(event.container_id)
 
-    async def _refresh_record(self, container_id: str) -> None:
-        with self._logging_failure(f"update the record of {container_id[:12]}"):
+    def _refresh_record(self, container_id: str) -> None:
+        """Inspect a container, and then update or remove its record."""
+
+        async def refresh(inspection: Inspection) -> None:
             # Raises if Docker cannot inspect the container, which may still run and then needs its record.
-            if (container := await self._docker.call(find_running, container_id)) is not None:
-                await self._records.update(container)
-            else:
-                await self._records.refresh(container_id)
+            if (container := inspection.result()) is not None:
+                await self._put_record(container)
+            elif self._records.is_published(container_id):
+                await self._remove_record(container_id)
+
+        self._queue.put_inspected(container_id, refresh)
+
+    async def _remove_record(self, container_id: str) -> None:
+        with self._logging_failure(f"remove the record of {container_id[:12]}"):
+            await self._records.remove(container_id)
+            # If it has just been restarted, the removed record may be a new one from another process.
+            self._refresh_record(container_id)
 
     def _refresh_record_later(self, container_id: str, delay_s: float) -> None:
         async def refresh() -> None:
             if self._records.is_published(container_id):
-                await self._refresh_record(container_id)
+                self._refresh_record(container_id)
 
         self._schedule(delay_s, refresh)
 
@@ -287,7 +317,7 @@ class Registrar(ABC):
         renamed = self._renamed
         self._renamed = []
         for container_id, old_name in renamed:
-            await self._update(container_id, old_name=old_name)
+            self._update(container_id, old_name=old_name)
         try:
             present = await read_registered(self._router)
             published = await self._records.read_published()
@@ -296,26 +326,47 @@ class Registrar(ABC):
             self._monitor.report_failure()
             return
         named = {name.container for name in present if self._is_ours(name.container)}
-        running = await self._docker.call(list_running_networks)
-        # Sidecars first: a restarted router takes its list as complete once all interfaces have records.
-        for container_id in sorted(key for key, networks in running.items() if not networks):
-            await self._put_sidecar(container_id)
-        wanted: dict[str, Set[DnsName]] = {}
-        for container_id in sorted(await self._select(running)):
-            if (container := await self._docker.call(find_listed_running, container_id)) is not None:
-                await self._put_record(container)
-                wanted[container_id] = await self._find_wanted(container, domain)
-            else:
-                # Docker cannot inspect it, so it keeps its names. If it has just stopped, an event follows.
-                wanted[container_id] = self._names.get(container_id, frozenset())
-                self._retry_update(container_id)  # the error may pass
-        for container_id in sorted(set(published).difference(wanted)):
-            try:
-                await self._refresh_record(container_id)
-            except QueryError:  # one that Docker cannot inspect keeps its record only while it runs
-                if container_id not in running:
-                    await self._remove_all(container_id)
+        running = {row["Id"]: read_listed(row) for row in await self._docker.call(list_container_rows)}
+        wanted = await self._compare_running(running, published, domain)
+        for container_id in sorted(set(published).difference(running)):
+            await self._remove_record(container_id)
         await self._replace_all(present, wanted, stopped=named.difference(running))
+
+    async def _compare_running(
+        self, running: Mapping[str, RunningContainer], published: Collection[str], domain: str
+    ) -> dict[str, Set[DnsName]]:
+        """Put the records of the containers in Docker's list, and return the names that they should have."""
+        selected = await self._select(running)
+        # Sidecars first: a restarted router takes its list as complete once all interfaces have records.
+        sidecars = sorted(key for key, listed in running.items() if read_network_owner(listed))
+        ids = dict.fromkeys((*sidecars, *sorted({*selected, *published}.intersection(running))))
+        inspections = await self._docker.inspect_many(ids)
+        wanted: dict[str, Set[DnsName]] = {}
+        for key in ids:
+            if key not in inspections or isinstance(inspections[key].exception(), QueryError):
+                names = await self._keep(running[key], domain)
+                if key in selected:
+                    wanted[key] = names
+                    self._catch_up(key)
+                elif key not in inspections:
+                    self._refresh_record(key)
+            elif container := inspections[key].result():  # if it has just stopped, an event follows
+                await self._put_record(container)
+                if key in selected:
+                    wanted[key] = await self._find_wanted(container, domain)
+        return wanted
+
+    async def _keep(self, listed: RunningContainer, domain: str) -> Set[DnsName]:
+        """Put the record of a busy or damaged container from what is known, and return its names."""
+        with self._logging_failure(f"update the record of {listed.id[:12]}"):
+            container = await self._records.complete(listed)
+            if record := await self._records.update(container):
+                addresses = {address for endpoint in record.endpoints for address in endpoint.addresses}
+                wanted = await self._find_wanted(container, domain)
+                return add_names(wanted, self._names.get(listed.id, frozenset()), addresses)
+            if container.pid:  # otherwise, it may have an interface from `weave attach`
+                return frozenset()
+        return self._names.get(listed.id, frozenset())
 
     async def _replace_all(
         self, present: Set[DnsName], wanted: dict[str, Set[DnsName]], stopped: Set[str]

@@ -8,12 +8,14 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from weave_cli.base.error_codes import ExitStatus
-from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, MESH_NETWORK
+from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, MESH_NETWORK, host_link
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.framework.output_options import get_output, report_no_effect
 from weave_cli.cli.output.console import format_list
 from weave_cli.engine import lookup
 from weave_cli.engine.facts import SHORT_ID_LENGTH, RunningContainer
+from weave_cli.engine.listed import read_listed
+from weave_cli.host.devices.container_links import read_peer_addresses
 from weave_cli.host.netlink.netns import read_interfaces
 from weave_cli.net.addresses import Cidr, format_address
 
@@ -72,9 +74,12 @@ def list_attached_interfaces(names: Sequence[str], settings: Settings) -> Iterat
     """
     if not names:
         yield from _list_interfaces(None, EXPOSE_OWNER)
-        for running in lookup.list_running(settings):
+        inspected = lookup.inspect_rows(settings, lookup.list_container_rows(settings))
+        for running in inspected.running:
             if not running.is_on_host:
                 yield from _list_interfaces(running, running.id[:SHORT_ID_LENGTH])
+        for row in inspected.busy:
+            yield from _list_endpoints(read_listed(row))
     for name in names:
         if name == EXPOSE_OWNER:
             yield from _list_interfaces(None, name)
@@ -92,15 +97,28 @@ def _list_interfaces(container: RunningContainer | None, owner: str) -> Iterator
             if container is None and interface.name == BRIDGE:
                 yield AttachedInterface(owner, interface.mac, addresses)
             elif container is not None and interface.is_guest:
-                yield AttachedInterface(
-                    owner,
-                    interface.mac,
-                    addresses,
-                    name=container.name,
-                    network=_find_network(container, addresses),
-                    service=container.service or container.compose_service,
-                    health=container.health,
-                )
+                yield _describe(container, owner, interface.mac, addresses)
+
+
+def _list_endpoints(container: RunningContainer) -> Iterator[AttachedInterface]:
+    """Yield the interfaces that the plugin has given to a busy container, whose process is unknown."""
+    for endpoint in container.endpoints:
+        if addresses := tuple(read_peer_addresses(host_link(endpoint.id))):
+            yield _describe(container, container.id[:SHORT_ID_LENGTH], endpoint.mac, addresses)
+
+
+def _describe(
+    container: RunningContainer, owner: str, mac: str, addresses: tuple[Cidr, ...]
+) -> AttachedInterface:
+    return AttachedInterface(
+        owner,
+        mac,
+        addresses,
+        name=container.name,
+        network=_find_network(container, addresses),
+        service=container.service or container.compose_service,
+        health=container.health,
+    )
 
 
 def _find_network(container: RunningContainer, addresses: Sequence[Cidr]) -> str:

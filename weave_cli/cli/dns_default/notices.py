@@ -13,7 +13,7 @@ from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.cli.dns_default import side_effects
 from weave_cli.engine.client import open_docker
-from weave_cli.engine.lookup import inspect_listed, list_ids
+from weave_cli.engine.lookup import inspect_rows, list_container_rows
 from weave_cli.router_api.report.limited_names import describe_name_limit
 from weave_cli.router_api.sync import RouterClient
 
@@ -27,7 +27,7 @@ def report_cut_off(settings: Settings, servers: Sequence[str], reporter: Reporte
     address, *fallbacks = servers
     try:
         docker = open_docker(settings)
-        containers = filter(None, (inspect_listed(docker, container) for container in list_ids(docker)))
+        containers = inspect_rows(docker, list_container_rows(docker, all=True)).details
         names = side_effects.list_cut_off(docker, containers, address)
     except (WeaveError, OSError) as error:
         reporter.notice(f"WARNING: cannot check whether all containers can reach weaveDNS: {error}")

@@ -83,7 +83,9 @@ class ContainerRestarter:
                     raise
 
     async def _restart_failed(self) -> None:
-        failed, dependents = await self._docker.call(_list_wanted, self._drivers, self._fingerprints)
+        failed, dependents = await self._docker.read_many(
+            lambda client: _list_wanted(client, self._drivers, self._fingerprints), self.wake
+        )
         limit = asyncio.Semaphore(_MAX_PARALLEL)
         started: set[str] = set()
         for stage in list_stages((*failed, *dependents)):

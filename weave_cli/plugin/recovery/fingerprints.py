@@ -16,7 +16,8 @@ from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_networks_using
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import read_networks
-from weave_cli.engine.lookup import inspect_listed, list_container_rows
+from weave_cli.engine.inspections import SHORT_WAIT_S
+from weave_cli.engine.lookup import inspect_rows, list_container_rows
 from weave_cli.engine.recovery import take_fingerprint
 from weave_cli.plugin.journal import Journal
 
@@ -24,6 +25,8 @@ log = logging.getLogger(__name__)
 
 _JOURNAL_KEY: Final = "container fingerprints"
 _LIMIT_S: Final = 2.0
+#: The time limit is checked after this many containers.
+_BATCH_SIZE: Final = 20
 
 
 def read_fingerprints(journal: Journal) -> frozenset[str]:
@@ -45,11 +48,14 @@ async def save_fingerprints(docker: AsyncDockerClient, journal: Journal, drivers
 def _take_all(client: Docker, drivers: Collection[str], deadline: float) -> list[str]:
     """Cover the containers on our networks or in another's namespace, and running ones first."""
     ours = {network.id for network in list_networks_using(client, drivers)}
-    fingerprints = []
+    rows = []
     for row in sorted(list_container_rows(client, all=True), key=lambda row: row.get("State") != "running"):
         joined = {entry.get("NetworkID") for entry in read_networks(row).values()}
-        if read_steady() > deadline:
-            break
-        if (not joined or joined & ours) and (details := inspect_listed(client, row["Id"])):
-            fingerprints.append(take_fingerprint(details))
+        if not joined or joined & ours:
+            rows.append(row)
+    fingerprints: list[str] = []
+    while rows and read_steady() <= deadline:
+        inspected = inspect_rows(client, rows[:_BATCH_SIZE], limit_s=SHORT_WAIT_S)
+        fingerprints += map(take_fingerprint, inspected.details)
+        del rows[:_BATCH_SIZE]
     return fingerprints

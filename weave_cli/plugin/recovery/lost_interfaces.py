@@ -45,7 +45,7 @@ async def restore_interfaces(
         await _run_pending(docker, journal, finish_reconnect, key, value)
     if not (suspects := _find_lost(journal, table)):
         return
-    for container in await docker.call(lambda client: list(list_running(client))):
+    for container in await docker.call(list_running):
         for endpoint in container.endpoints:
             if endpoint.id not in suspects or endpoint.is_fixed:
                 continue

@@ -117,7 +117,7 @@ class Attacher:
         self._settings = settings
         self._options = options
         self._registrar = registrar
-        self._queries = Queries(settings)
+        self._queries = Queries(settings, outlasts_locks=True)
         self._jobs: dict[str, _Job] = {}
         self._slots = asyncio.Semaphore(_MAX_CONCURRENT_JOBS)
         self._client_starts: dict[str, list[_ClientStart]] = {}

@@ -246,9 +246,10 @@ class Exec(Exchange):
     async def prepare(self, request: Request) -> Request:
         container = None
         try:
-            async with asyncio.timeout(self._timeout_s):
-                container = await self._queries.find_proxied(self._name)
-                if container is not None and container.pid:
+            # If the container is busy, the request would wait just as long in Docker.
+            container = await self._queries.find_proxied(self._name)
+            if container is not None and container.pid:
+                async with asyncio.timeout(self._timeout_s):
                     await self._attacher.wait_attached(container.id)
         except (WeaveError, AttachError):
             pass  # Docker reports that the container is not running

@@ -31,7 +31,9 @@ class Queries:
     The Docker queries raise DockerError, and the `find` methods return None for a missing object.
     """
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: Settings, *, outlasts_locks: bool = False) -> None:
+        """outlasts_locks: wait for a busy container without a timeout, which would count as its failure."""
+        self._outlasts_locks = outlasts_locks
         self._settings = settings
 
     async def find_image(self, name: str, platform: Platform | None = None) -> ImageFacts | None:
@@ -48,7 +50,8 @@ class Queries:
 
     async def find_container(self, name: str) -> dict[str, Any] | None:
         """The output of `docker inspect`."""
-        return await self._inspect(lookup.inspect_container, name)
+        inspect = lookup.inspect_when_unlocked if self._outlasts_locks else lookup.inspect_container
+        return await self._inspect(inspect, name)
 
     async def find_proxied(self, name: str) -> ProxiedContainer | None:
         """The container with this name or ID, if it was created through the proxy."""

@@ -115,9 +115,9 @@ class NameRecordService:
         self._containers.put_services(services, self._clock())
         self._pump()
 
-    def list_containers(self) -> Sequence[ContainerRecord]:
+    def list_containers(self, *, with_former: bool) -> Sequence[ContainerRecord]:
         """The records of this host."""
-        return self._containers.list_own()
+        return self._containers.list_own(with_former=with_former)
 
 
 async def _map_addresses() -> Mapping[int, Sequence[int]]:

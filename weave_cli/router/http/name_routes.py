@@ -98,8 +98,9 @@ class NameRoutes:
         self._names.remove(hostname=_absolute(fqdn) if fqdn else None, container=container, address=address)
         return web.Response(status=204)
 
-    async def containers(self, _request: web.Request) -> web.Response:
-        records = (*self._names.list_containers(), *self._discovery.list_sidecars())
+    async def containers(self, request: web.Request) -> web.Response:
+        with_former = read_flag(await read_form(request), "former")
+        records = (*self._names.list_containers(with_former=with_former), *self._discovery.list_sidecars())
         return text_response(json.dumps([*map(format_record, records)]) + "\n")
 
     async def put_container(self, request: web.Request) -> web.Response:

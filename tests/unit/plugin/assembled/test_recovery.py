@@ -176,7 +176,7 @@ def test_a_running_container_that_docker_cannot_inspect_keeps_its_record_or_gets
     damage(host, "web")
     host.docker.call("POST", "/containers/web/rename?name=shop")
     host.wait(15)
-    assert list_records() == ["web"]
+    assert list_records() == ["shop"]
 
     host.replace_router()
     host.wait(15)

@@ -11,6 +11,7 @@ from typing import Final
 from weave_cli.attach.address_use import list_unrecorded, list_used, sort_owners_first
 from weave_cli.base.docker_service import find_docker_service
 from weave_cli.base.escaping import quote_word
+from weave_cli.base.host_text import read_host_text
 from weave_cli.base.names import GUEST_LINK, PLUGIN_DRIVERS, WAIT_PROGRAM, WAIT_TIMEOUT_S, host_link
 from weave_cli.base.plurals import format_count
 from weave_cli.cli.doctor.checks.docker_answers import check_docker_answers
@@ -24,8 +25,8 @@ from weave_cli.deploy.proxy_beacon import find_proxy
 from weave_cli.engine import lookup
 from weave_cli.engine.attachments import has_endpoint, list_driver_networks
 from weave_cli.engine.client import Docker
-from weave_cli.engine.facts import RunningContainer
-from weave_cli.engine.networks import inspect_network
+from weave_cli.engine.facts import RunningContainer, read_endpoints
+from weave_cli.engine.lookup import inspect_network
 from weave_cli.host.devices.guest_mtu import LargerMtu, find_larger_mtus, has_ipv6_address
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.host.netlink.netns import read_interfaces
@@ -47,7 +48,7 @@ _VETH_PREFIX: Final = "vethw"
 
 def check_containers(context: CheckContext) -> Iterator[Finding]:
     client = context.docker
-    running = list(lookup.list_running(client))
+    running = lookup.list_running(client)
     with_network = [container for container in running if container.has_own_network]
     yield from check_mtus(with_network)
     yield from check_interfaces(with_network)
@@ -204,14 +205,13 @@ def _check_networks(client: Docker) -> Iterator[Finding]:
     members = {
         net.name: (inspect_network(client, net.id) or {}).get("Containers") or () for net in plugin_networks
     }
-    for row in lookup.list_container_rows(client, all=True):
-        entries = ((row.get("NetworkSettings") or {}).get("Networks") or {}).values()
-        if not any(net.id == entry.get("NetworkID") for net in plugin_networks for entry in entries):
-            continue
-        # The list omits networks that the container failed to connect to.
-        details = lookup.inspect_listed(client, row["Id"])
-        if details is None:
-            continue
+    rows = [
+        row
+        for row in lookup.list_container_rows(client, all=True)
+        if any(net.id == entry.network_id for net in plugin_networks for entry in read_endpoints(row))
+    ]
+    # The list omits networks that the container failed to connect to.
+    for details in lookup.inspect_rows(client, rows).details:
         configured = [
             networks[entry["NetworkID"]]
             for entry in details["NetworkSettings"]["Networks"].values()
@@ -277,6 +277,6 @@ def _is_waiting(pid: int) -> bool:
     """Whether the proxy's entrypoint is still the first process, or its child with `--init`."""
     with suppress(OSError):
         children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
-        names = [Path(f"/proc/{process}/comm").read_text().strip() for process in (str(pid), *children)]
+        names = [read_host_text(f"/proc/{process}/comm").strip() for process in (str(pid), *children)]
         return WAIT_PROGRAM in names
     return False

@@ -15,7 +15,7 @@ from weave_cli.cli.doctor.checks.unlisted import check_unlisted
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
 from weave_cli.engine.facts import Facts
-from weave_cli.engine.lookup import inspect_listed, list_container_rows
+from weave_cli.engine.lookup import inspect_rows, list_container_rows
 from weave_cli.router_api import container_calls
 from weave_cli.router_api.discovery import MAX_SHARED_BYTES, DiscoveryStatus, LabelConflict
 from weave_cli.router_api.sync import RouterClient
@@ -57,8 +57,9 @@ def check_discovery(context: CheckContext) -> Iterator[Finding]:
     enabled = [status["network"] for status in networks]
     for row in list_container_rows(context.client) if context.client else ():
         yield from check_mounts(row, enabled)
-        if mounts_from(row, DISCOVERY_DIRECTORY) and (details := inspect_listed(context.docker, row["Id"])):
-            yield from check_selinux_label(details, is_enforcing=_is_selinux_enforcing())
+        if mounts_from(row, DISCOVERY_DIRECTORY):
+            for details in inspect_rows(context.docker, [row]).details:
+                yield from check_selinux_label(details, is_enforcing=_is_selinux_enforcing())
 
 
 def list_problems(status: DiscoveryStatus) -> Iterator[Finding]:

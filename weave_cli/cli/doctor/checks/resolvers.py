@@ -18,7 +18,7 @@ from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.dns_probes import resolves
 from weave_cli.cli.doctor.findings import Finding, as_comment, failure, note, ok, warning
 from weave_cli.deploy import flags
-from weave_cli.engine.lookup import inspect_listed, list_container_rows
+from weave_cli.engine.lookup import inspect_rows, list_container_rows
 from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.system.host_resolver import list_name_servers, list_resolver_options, list_search_domains
 from weave_cli.router_api.report.dns import Dns
@@ -57,7 +57,7 @@ def check_resolvers(context: CheckContext) -> Iterator[Finding]:
     if address is None or (report is None and context.client is None):
         return
     rows = list_container_rows(context.docker, all=True)
-    containers = list(filter(None, (inspect_listed(context.docker, row["Id"]) for row in rows)))
+    containers = inspect_rows(context.docker, rows).details
     if listener := _find_listener(context, dns, address):
         yield from docker_dns.check_published_port(containers, *listener)
     resolv_confs = {

@@ -126,8 +126,9 @@ class RecordReplicator(Gossiper):
     def _list_shared_services(self) -> frozenset[ComposeService]:
         return shared_services(self.table.services.by_host.get(self._us, ()))
 
-    def list_own(self) -> list[ContainerRecord]:
-        return [stored.record for stored in self.table.records_of(self._us).values() if not stored.is_former]
+    def list_own(self, *, with_former: bool = False) -> list[ContainerRecord]:
+        own = self.table.records_of(self._us).values()
+        return [stored.record for stored in own if with_former or not stored.is_former]
 
     def _announce(self, container: str, record: ContainerRecord | None, now: float) -> None:
         since = self._stamp.version

@@ -1,0 +1,32 @@
+"""Reads of many containers tell busy ones from a slow engine, and send each request once."""
+
+import threading
+import time
+
+from weave_cli.engine.inspections import inspect_each
+
+
+def test_reads_share_the_request_for_a_busy_container():
+    unlocked = threading.Event()
+    requests = []
+
+    def inspect(key):
+        requests.append(key)
+        unlocked.wait()
+        return {"Id": key}
+
+    for _ in range(3):
+        assert inspect_each(inspect, ["a", "b"], lambda: None, 0) == {}
+    unlocked.set()
+    while len(results := inspect_each(lambda key: {"Id": key}, ["a", "b"], lambda: None, 60)) < 2:
+        pass
+    assert results == {"a": {"Id": "a"}, "b": {"Id": "b"}}
+    assert sorted(requests) == ["a", "b"]
+
+
+def test_no_container_is_busy_if_the_whole_engine_is_slow():
+    def inspect(key):
+        time.sleep(0.7)
+        return {"Id": key}
+
+    assert list(inspect_each(inspect, ["a", "b"], lambda: time.sleep(0.5), 0)) == ["a", "b"]

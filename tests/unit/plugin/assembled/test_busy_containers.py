@@ -1,0 +1,147 @@
+"""A container that Docker has locked delays no other, and keeps its names and addresses."""
+
+import asyncio
+from contextlib import asynccontextmanager
+
+import pytest
+
+from weave_cli.engine import lookup
+from weave_cli.engine.async_client import AsyncDockerClient
+from weave_cli.net.addresses import format_address
+from weave_cli.router_api import container_calls, endpoints
+
+
+def read_records(host):
+    return {record.name: record for record in host.ask_router(container_calls.list_containers())}
+
+
+def read_owned(host, container_id):
+    cidrs = host.ask_router(endpoints.list_owned()).get(container_id, ())
+    return [format_address(cidr.address) for cidr in cidrs]
+
+
+def run_with_names(host, name):
+    """Start a container with names that Docker's list does not show."""
+    networks = {"EndpointsConfig": {"weave": {"Aliases": ["alias"]}}}
+    host.docker.run(name, Hostname="inner", Domainname="weave.local", NetworkingConfig=networks)
+
+
+@pytest.mark.parametrize("network", ["weave", "none"])
+def test_containers_that_are_locked_from_their_start_delay_no_other(host, network):
+    host.launch()
+    host.docker.run("old")
+    host.wait(1)
+    names = [f"busy{number}" for number in range(20)]
+    host.engine.on_start = lambda container: container.name in names and host.engine.lock(container.name)
+    for name in names:
+        host.docker.run(name, network)
+    host.wait(1)
+    host.docker.run("new")
+    host.docker.remove("old")
+    host.wait(0.2)
+    resolved = host.resolve("old"), host.resolve("new")
+    for name in names:
+        host.engine.unlock(name)
+    assert resolved == ([], [host.docker.address("new")])
+    host.wait(1)
+    assert all(host.resolve(name) for name in names) == (network == "weave")
+
+
+@pytest.mark.parametrize("restarts_plugin", [False, True])
+def test_names_and_records_survive_restarts_of_the_router(host, restarts_plugin):
+    host.launch()
+    run_with_names(host, "busy")
+    host.docker.run("other")
+    host.wait(1)
+
+    def read_state():
+        return read_records(host), [host.resolve(name) for name in ("busy", "inner", "other")]
+
+    before = read_state()
+    assert all(before[1])
+    assert "alias" in before[0]["busy"].endpoints[0].names
+    with host.engine.locked("busy"):
+        for _ in range(2):
+            if restarts_plugin:
+                host.plugin.abort()
+            host.stop_router()
+            host.start_router()
+            if restarts_plugin:
+                host.start_plugin()
+            host.wait(30)
+            assert read_state() == before
+        assert len(host.engine.waiting) == 1 + restarts_plugin  # one from each process
+    host.wait(1)
+    assert read_state() == before
+
+
+def test_a_busy_container_loses_the_names_of_a_network_that_it_has_left(host):
+    host.launch()
+    host.docker.run("busy")
+    host.wait(20)
+
+    async def disconnect_and_lock():
+        await host.engine.disconnect("weave", host.engine.get_container("busy"))
+        host.engine.lock("busy")
+
+    host.complete(disconnect_and_lock())
+    with host.engine.locked("busy"):
+        host.wait(2)
+        assert (host.resolve("busy"), read_records(host)) == ([], {})
+
+
+def test_a_late_inspection_does_not_undo_an_exit(host, monkeypatch):
+    call = AsyncDockerClient.call
+
+    async def respond_late(client, function, *arguments, **options):
+        result = await call(client, function, *arguments, **options)
+        if function is lookup.inspect_when_unlocked:
+            await asyncio.sleep(1)
+        return result
+
+    host.launch()
+    host.docker.run("web")
+    host.wait(100)
+    monkeypatch.setattr(AsyncDockerClient, "call", respond_late)
+    host.docker.run("sidecar", f"container:{host.engine.get_container('web').id}")
+    host.wait(0.6)
+    host.docker.stop("sidecar")
+    host.wait(3)
+    assert list(read_records(host)) == ["web"]
+
+
+def test_an_engine_that_is_slow_for_all_containers_loses_no_names(host, monkeypatch):
+    holding = host.engine.holding
+
+    @asynccontextmanager
+    async def holding_slowly(container):
+        await asyncio.sleep(8)
+        async with holding(container):
+            yield
+
+    host.launch()
+    monkeypatch.setattr(host.engine, "holding", holding_slowly)
+    run_with_names(host, "web")
+    host.replace_router()
+    host.wait(40)
+    assert host.resolve("inner") == host.resolve("web") == [host.docker.address("web")]
+    assert "alias" in read_records(host)["web"].endpoints[0].names
+
+
+@pytest.mark.parametrize("restarts_proxy", [False, True])
+def test_an_attached_address_returns_to_its_container_after_the_router_lost_its_data(host, restarts_proxy):
+    host.start_router()
+    host.start_proxy()
+    container_id = host.proxied.run("busy", "none")
+    host.wait(70)
+    with host.engine.locked("busy"):
+        if restarts_proxy:
+            host.proxy.stop()
+        host.replace_router()
+        if restarts_proxy:
+            host.start_proxy()
+        host.wait(70)
+        if not restarts_proxy:
+            assert read_owned(host, container_id) == host.resolve("busy") == ["10.32.0.1"]
+    host.wait(2)
+    assert read_owned(host, container_id) == host.resolve("busy") == ["10.32.0.1"]

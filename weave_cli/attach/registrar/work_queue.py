@@ -1,0 +1,39 @@
+"""The registrar's queue. Work that needs an inspection enters it only when Docker has responded."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+
+from weave_cli.engine.async_client import AsyncDockerClient, Inspection
+
+Work = Callable[[], Awaitable[None]]
+
+
+class WorkQueue(asyncio.Queue[Work]):
+    def __init__(self, docker: AsyncDockerClient) -> None:
+        super().__init__()
+        self._docker = docker
+        self.inspecting: dict[Work, str] = {}
+        """The container of each piece of work that needs an inspection and has not run yet."""
+        self._outdated: set[Work] = set()
+
+    def put_inspected(self, container_id: str, work: Callable[[Inspection], Awaitable[None]]) -> None:
+        """Inspect a container, and then queue the work with the finished inspection."""
+        inspection = self._docker.inspect(container_id)
+
+        async def run() -> None:
+            del self.inspecting[run]
+            is_outdated = run in self._outdated
+            self._outdated.discard(run)
+            if is_outdated and (inspection.exception() or inspection.result()):
+                self.put_inspected(container_id, work)
+            else:
+                await work(inspection)
+
+        self.inspecting[run] = container_id
+        inspection.add_done_callback(lambda _: self.put_nowait(run))
+
+    def invalidate(self, container_id: str) -> None:
+        """Repeat a container's pending inspections, so that none undoes an event that has overtaken it."""
+        self._outdated.update(work for work, key in self.inspecting.items() if key == container_id)

@@ -1,0 +1,80 @@
+"""Inspects many containers without waiting for the busy ones.
+
+Docker locks a container during `docker cp`, `docker diff`, a start or a network connect. An inspection blocks
+meanwhile, which can be an hour, and stays in Docker even if its client leaves. So a request is never
+abandoned or repeated: it waits in its thread, and later reads share it.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Collection, Iterable
+from concurrent.futures import Future, wait
+from contextlib import suppress
+from threading import Thread
+from typing import Any, Final, NamedTuple
+
+from weave_cli.engine.errors import QueryError
+
+#: The next container is inspected after this time, even if the previous one has not responded.
+STAGGER_S: Final = 0.025
+#: Most starts and network connects end within this time.
+BUSY_AFTER_S: Final = 1.5
+#: The limit where others are waiting, or where the caller has already waited for another container.
+SHORT_WAIT_S: Final = 0.4
+#: A container is busy only if it takes this many times longer than a request that needs no lock.
+_SLOW_FACTOR: Final = 4
+
+Details = dict[str, Any] | None
+
+
+class _Request(NamedTuple):
+    sent_at: float
+    response: Future[Details]
+
+
+_pending: dict[str, _Request] = {}
+
+
+def inspect_each(
+    inspect: Callable[[str], Details], ids: Iterable[str], probe: Callable[[], object], limit_s: float
+) -> dict[str, Details]:
+    """Return the results of `inspect` by ID, without those of busy containers. Raises its errors.
+
+    probe: makes a request that needs no lock, to find out whether the whole engine is slow.
+    """
+    if _pending:
+        limit_s = min(limit_s, SHORT_WAIT_S)
+    requests = {key: _pending.get(key) or _send(inspect, key) for key in ids}
+    if not _wait_for_all(requests.values(), limit_s):
+        probed_at = time.monotonic()
+        with suppress(QueryError):  # a refusal shows the speed as well
+            probe()
+        _wait_for_all(requests.values(), _SLOW_FACTOR * (time.monotonic() - probed_at))
+    return {key: request.response.result() for key, request in requests.items() if request.response.done()}
+
+
+def _send(inspect: Callable[[str], Details], container_id: str) -> _Request:
+    request = _Request(time.monotonic(), Future())
+
+    def run() -> None:
+        try:
+            try:
+                details = inspect(container_id)
+            finally:
+                _pending.pop(container_id, None)  # first, so that the next read gets a new response
+            request.response.set_result(details)
+        except Exception as error:
+            request.response.set_exception(error)
+
+    _pending[container_id] = request
+    Thread(target=run, name="docker", daemon=True).start()
+    wait([request.response], STAGGER_S)
+    return request
+
+
+def _wait_for_all(requests: Collection[_Request], limit_s: float) -> bool:
+    """Wait until each request has a response or is `limit_s` old, and return whether all have one."""
+    for sent_at, response in requests:
+        wait([response], sent_at + limit_s - time.monotonic())
+    return all(request.response.done() for request in requests)
