@@ -23,6 +23,7 @@ UNTESTED = {
     "status: advise_on_slowdown": _AS_IN_DOCTOR,
     "status: the path's MTU is too low": _AS_IN_DOCTOR,
     "connectivity: leg=leg": _PASSES_ON,
+    "firewall: omit_suffix": _PASSES_ON,
     "connections.absent": _PASSES_ON,
     "connections.nat": _PASSES_ON,
     "connections.state: advice.fix": _PASSES_ON,

@@ -20,10 +20,12 @@ from weave_cli.host.devices.bridge import read_bridge
 from weave_cli.host.firewall import iptables
 from weave_cli.host.firewall.facts import IsolatedExposure
 from weave_cli.host.firewall.firewalld import drops_bridged_ipv6, find_zone, is_used_by_docker
+from weave_cli.host.firewall.lan_bridges import list_lan_bridges
 from weave_cli.host.firewall.listed_rules import find_blockers
 from weave_cli.host.firewall.nftables import list_docker_bridges
 from weave_cli.host.firewall.probe_results import Port, PortProbe
 from weave_cli.host.firewall.probes import Path, find_path, probe_bridge, probe_ports
+from weave_cli.host.firewall.program_names import find_omitted_suffix
 from weave_cli.host.firewall.recorded_facts import with_router_facts
 from weave_cli.host.firewall.rules import DNS_PORT
 from weave_cli.host.firewall.saved_rules import find_save_problem
@@ -87,6 +89,8 @@ def read_firewall(context: CheckContext) -> FirewallState:
         dns_zone=_find_blocking_zone(dns_probe),
         docker_bridges=(context.settings.docker_bridge, DOCKER_GATEWAY_BRIDGE),
         zone=_find_blocking_zone(port_probe),
+        lan_bridges=list_lan_bridges(),
+        omitted_suffix=find_omitted_suffix(),
         save_problem=find_save_problem(),
         drops_bridged_ipv6=_has_ipv6_networks(context) and drops_bridged_ipv6(),
     )

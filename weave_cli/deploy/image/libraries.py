@@ -120,7 +120,7 @@ def _expand_origin(text: str, origin: Path) -> str:
 def _read_configuration(path: Path) -> Iterator[str]:
     """Yield the directories in ld.so.conf and the files that it includes."""
     try:
-        lines = os.fsdecode(path.read_bytes()).splitlines()
+        lines = os.fsdecode(path.read_bytes()).split("\n")
     except OSError:
         return
     for line in lines:

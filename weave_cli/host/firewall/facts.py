@@ -58,6 +58,8 @@ class FirewallFacts:
     """Whether iptables can use that table. It cannot if nft has created one of the same name."""
     docker_bridges: tuple[str, ...] = ()
     """The current bridges of all Docker networks."""
+    foreign_bridges: tuple[str, ...] = ()
+    """Other devices whose names start with `br-`, such as `br-lan`."""
     dns_listen_address: str = ""
     """The address of Docker's bridge, where weaveDNS serves containers and this host."""
     dns_address: str = ""

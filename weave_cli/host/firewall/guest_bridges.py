@@ -11,6 +11,7 @@ from weave_cli.base.names import DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE
 from weave_cli.host.firewall.iptables import find_backend, find_docker_bridges, for_ipv6, list_rules
 from weave_cli.host.firewall.listed_rules import Rule, matches_interface, parse_rules
 from weave_cli.host.firewall.nftables import list_docker_bridges
+from weave_cli.host.firewall.program_names import find_installed_name
 from weave_cli.host.netlink.links import list_links
 from weave_cli.host.system.sysctls import read_sysctl
 from weave_cli.net.networks import find_network
@@ -44,7 +45,7 @@ def list_blocked_bridges(*, assumes_filtering: bool = False) -> Iterator[Blocked
             listing = list_rules(program)
             for name in names:
                 if name not in of_docker and (rule := plan_exception(listing, name)):
-                    yield BlockedBridge(name, f"{program} {rule}")
+                    yield BlockedBridge(name, f"{find_installed_name(program)} {rule}")
 
 
 def plan_exception(listing: Sequence[str], bridge: str) -> str | None:

@@ -32,6 +32,7 @@ from weave_cli.host.firewall.nftables import (
     list_docker_bridges,
 )
 from weave_cli.host.firewall.placement import Position, place_jump, read_chain
+from weave_cli.host.firewall.program_names import find_installed_name
 from weave_cli.host.firewall.recorded_facts import (
     has_gateway_guard,
     is_masqueraded,
@@ -209,7 +210,7 @@ def list_rules(backend: str, table: str = FILTER) -> list[str]:
 
 def _may_have_rules(program: str, table: str, error: HostError) -> bool:
     """Ask the kernel whether a table that the program has failed to list may have iptables rules."""
-    is_installed = find_program(program) is not None
+    is_installed = find_program(find_installed_name(program)) is not None
     if program in _LEGACY_TABLES:
         # Some distributions have no legacy programs, but a container may have created the tables.
         return is_installed or find_program(DEFAULT) is None
@@ -269,13 +270,16 @@ def _as_transaction(table: str, lines: list[str]) -> list[str]:
 def _with_host_state(facts: FirewallFacts, backend: str, *, ipv6: bool) -> FirewallFacts:
     """Add the facts that are read from the host."""
     interfaces = [name for _, name in socket.if_nameindex()]
+    docker_bridges = find_docker_bridges(list_rules(backend), interfaces, list_docker_bridges())
+    look_alikes = [name for name in interfaces if re.fullmatch(r"br-[\w.-]+", name)]
     is_filtered = filters_bridges(ipv6=ipv6)
     # On an operator's own bridge, the guard would drop bridged packets, or those to a VPN in a container.
     is_guard_harmless = not is_filtered and not has_next_hop_on(DOCKER_GATEWAY_BRIDGE)
     return replace(
         facts,
         has_attached_bridge=any(name.startswith(BRIDGE_VETH_PREFIX) for name in interfaces),
-        docker_bridges=find_docker_bridges(list_rules(backend), interfaces, list_docker_bridges()),
+        docker_bridges=docker_bridges,
+        foreign_bridges=tuple(sorted(set(look_alikes) - set(docker_bridges))),
         has_br_netfilter=has_br_netfilter(),
         filters_bridges=is_filtered,
         guards_gateway=is_guard_harmless or bool(list_chain_names("inet", GATEWAY_TABLE)),
@@ -361,7 +365,7 @@ def _run(verb: str, command: Sequence[str], stdin: str = "") -> str:
     if "-nft" not in command[0]:  # only the legacy backend locks, and it may be the default
         with suppress(OSError):  # iptables reports any real problem
             share_lock(on_host("/"))
-    result = run_program(command, stdin=stdin)
+    result = run_program([find_installed_name(command[0]), *command[1:]], stdin=stdin)
     if result.returncode != 0:
         reason = result.stderr.strip()
         hint = NEEDS_ROOT if "ermission denied" in reason or "not permitted" in reason else None

@@ -28,6 +28,7 @@ from weave_cli.host.firewall.iptables import (
 )
 from weave_cli.host.firewall.nftables import INPUT, PREROUTING, find_dropping_chain, list_base_chains, tracing
 from weave_cli.host.firewall.probe_results import BlockedPort, BridgeProbe, Port, PortProbe
+from weave_cli.host.firewall.program_names import find_installed_name
 from weave_cli.host.netlink.ip_sockets import family_of
 from weave_cli.host.netlink.iproute import call_iproute
 from weave_cli.host.netlink.links import (
@@ -253,7 +254,8 @@ def _read_rules(*, ipv6: bool) -> tuple[list[tuple[list[str], str]], str]:
         program = for_ipv6(backend) if ipv6 else backend
         # Listing a table would create it.
         if (backend == LEGACY or (family, table) in tables) and (rules := list_rules(program, table)):
-            iptables.append(([f"{program}-restore", "-w"], "\n".join(_as_restorable(table, rules))))
+            restore = find_installed_name(f"{program}-restore")
+            iptables.append(([restore, "-w"], "\n".join(_as_restorable(table, rules))))
             if backend == NFT:
                 del tables[family, table]
     outputs = [run_program(["nft", "list", "table", *table]) for table in tables]

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from weave_cli.base.host_port import split_host_port
 from weave_cli.base.names import BRIDGE, DOCKER_GATEWAY_BRIDGE
 from weave_cli.host.firewall.facts import FirewallFacts, IsolatedExposure
-from weave_cli.net.addresses import Cidr, Cidr6, is_ipv6
+from weave_cli.net.addresses import Cidr, Cidr6, format_address, is_ipv6
 from weave_cli.net.networks import ADMITTED_MARK
 from weave_cli.net.overlays import TUNNEL_SUBNET, choose_ports, list_closed_ports
 
@@ -35,6 +35,9 @@ class _Bridges:
         self.bridge_pattern: list[str] = [_choose_pattern(name) for name in self.bridge]
         self.outer_bridge: list[str] = [name for name in defaults if name != BRIDGE]  # Docker's, not ours
         self.user_bridge: list[str] = [name for name in facts.docker_bridges if name not in defaults]
+        # With `--iptables=false`, no rules show which bridges are Docker's.
+        knows_bridges = any(name in facts.docker_bridges for name in defaults)
+        self.foreign_bridge: list[str] = list(facts.foreign_bridges) if knows_bridges else []
         self.dns_client_bridge: list[str] = [*defaults, "br-+", BRIDGE]  # for `dockerd --bridge=weave` too
         others = [name for name in self.bridge if name != BRIDGE]
         self.container_side: list[str] = ["weave+", "veth+", *others]
@@ -74,8 +77,9 @@ class _Ports:
         self.tunnel: bool = self.password and not ipv6  # the tunnel carries only IPv4
         self.tunnel_subnet: Cidr = TUNNEL_SUBNET
         self.needs_notrack: bool = facts.has_br_netfilter or self.tunnel
-        self.trusted: list[Cidr] = [cidr for cidr in facts.clear_sources or () if _is_in_family(cidr, ipv6)]
-        self.some_untrusted: bool = self.password and all(subnet.prefix_len for subnet in self.trusted)
+        trusted = [cidr for cidr in facts.clear_sources or () if _is_in_family(cidr, ipv6)]
+        self.trusted: list[str] = [_format_subnet(cidr) for cidr in trusted]
+        self.some_untrusted: bool = self.password and all(subnet.prefix_len for subnet in trusted)
 
 
 class _Admission(NamedTuple):
@@ -99,7 +103,9 @@ class _Exposures:
             exposure for exposure in facts.isolated_exposures if _is_in_family(exposure.cidr, ipv6)
         ]
         self.admitted: list[_Admission] = [
-            _Admission(f"-s {source} " if source.prefix_len else "", exposure.device, exposure.host)
+            _Admission(
+                f"-s {_format_subnet(source)} " if source.prefix_len else "", exposure.device, exposure.host
+            )
             for exposure in self.own_interface
             for source in exposure.allow_from
             if _is_in_family(source, ipv6)
@@ -117,6 +123,16 @@ class _Exposures:
 
 def _is_in_family(cidr: Cidr, ipv6: bool) -> bool:
     return isinstance(cidr, Cidr6) == ipv6
+
+
+def _format_subnet(cidr: Cidr) -> str:
+    """Format it as iptables does: `::ffff:10.0.0.0/104`, where Python may write `::ffff:a00:0/104`."""
+    upper, lower = divmod(cidr.subnet.address, 1 << 32)
+    if upper == 0xFFFF:
+        return f"::ffff:{format_address(lower)}/{cidr.prefix_len}"
+    if isinstance(cidr, Cidr6) and upper == 0 and lower > 0xFFFF:
+        return f"::{format_address(lower)}/{cidr.prefix_len}"
+    return str(cidr.subnet)
 
 
 def _choose_pattern(bridge: str) -> str:

@@ -132,6 +132,8 @@ RULES: Final = """
 -A WEAVE-DNS-GUARD ! -d {dns}/32 -j RETURN
 -A WEAVE-DNS-GUARD -i lo -j RETURN
 -A WEAVE-DNS-GUARD -i {bridge} -j RETURN
+-A WEAVE-DNS-GUARD -i {foreign_bridge} -p {protocol} -m {protocol} --dport 53 -j DROP
+# A new Docker network works before the router has seen it.
 -A WEAVE-DNS-GUARD -i br-+ -j RETURN
 -A WEAVE-DNS-GUARD -p {protocol} -m {protocol} --dport 53 -j DROP
 
@@ -174,6 +176,7 @@ RULES: Final = """
 # Only for traffic from containers: for the host and others, that address may belong to another machine.
 :WEAVE-DNS  if moved_dns
 -A PREROUTING -j WEAVE-DNS
+-A WEAVE-DNS -i {foreign_bridge} -j RETURN
 -A WEAVE-DNS -d {former_dns}/32 -i {dns_client_bridge} -p {protocol} -m {protocol} --dport 53 \
 -j DNAT --to-destination {moved_dns}
 

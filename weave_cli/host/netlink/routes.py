@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.base.host_text import read_rows, split_columns
-from weave_cli.base.names import BRIDGE
 from weave_cli.host.netlink.interfaces import read_mtu
 from weave_cli.host.netlink.iproute import dump_iproute
 from weave_cli.host.netlink.links import kernel_errors, list_links
@@ -25,7 +24,6 @@ from weave_cli.host.netlink.netlink_socket import (
     read_attributes,
 )
 from weave_cli.net.addresses import Cidr, parse_address, parse_cidr
-from weave_cli.net.networks import EXPOSURE_PREFIX
 
 _ROUTES: Final = Path("/proc/net/route")
 
@@ -46,8 +44,9 @@ _MIN_SUBNET_PREFIX_LEN: Final = 8
 #: Not routed on the internet, so a route into it leads to a local subnet.
 RESERVED: Final = parse_cidr("240.0.0.0/4")
 
+_OWN_DEVICE: Final = re.compile(r"weave|weave(br|vx6?|tp|ex|xp|te)?-.+|vethw[elg].+")
 #: Loopback, the placeholder for no device in /proc/net/route, and weave's own devices.
-_NO_UNDERLAY: Final = re.compile(r"lo|\*|weave|weave\w{0,3}-.+|vethw[elg].+")
+_NO_UNDERLAY: Final = re.compile(rf"lo|\*|{_OWN_DEVICE.pattern}")
 #: Devices that lead to containers. Docker's user-defined bridges start with `br-`.
 _CONTAINER_PREFIXES: Final = ("br-", "veth", "docker")
 _RTN_UNICAST: Final = 1
@@ -67,7 +66,7 @@ def list_routes() -> list[tuple[Cidr, str]]:
     return [
         (route, device)
         for route, device in parsed
-        if device != BRIDGE and not device.startswith(EXPOSURE_PREFIX) and not is_default_route(route)
+        if not _OWN_DEVICE.fullmatch(device) and not is_default_route(route)
     ]
 
 

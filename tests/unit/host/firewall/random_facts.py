@@ -39,6 +39,7 @@ KNOWN_TO_COMMANDS = {
     "control_address": st.sampled_from(["", "127.0.0.1:6784", "127.0.0.2:7000", "0.0.0.0:6784"]),
     "exposures": _tuples(st.builds(Exposure, _CIDRS, st.booleans())),
     "docker_bridges": _tuples(_BRIDGES),
+    "foreign_bridges": _tuples(st.sampled_from(["br-lan", "br-dmz"])),
     "has_attached_bridge": st.booleans(),
     "has_br_netfilter": st.booleans(),
     "filters_bridges": st.booleans(),

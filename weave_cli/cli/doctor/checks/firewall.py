@@ -17,9 +17,10 @@ from weave_cli.cli.doctor.firewall_fixes import (
     allow_in_ufw,
     open_ports,
 )
-from weave_cli.host.firewall import saved_rules
+from weave_cli.host.firewall import lan_bridges, saved_rules
 from weave_cli.host.firewall.listed_rules import Blocker, find_blockers, find_reply_blocker
 from weave_cli.host.firewall.probe_results import BlockedPort, BridgeProbe, DroppingChain, Port, PortProbe
+from weave_cli.host.firewall.program_names import omit_suffix
 
 _JUMP: Final = re.compile(r"-(?:D|I|A) \S+ (?:\d+ )?-j WEAVE\S*")
 #: A rule that an operator added as an exception to the FORWARD policy.
@@ -66,6 +67,10 @@ class FirewallState:
     """Containers have IPv6 addresses, and firewalld drops their packets."""
     save_problem: str | None = None
     """Why the host's `iptables-save` misreads weave's rules."""
+    lan_bridges: tuple[str, ...] = ()
+    """Docker's bridges that also lead to other machines."""
+    omitted_suffix: str = ""
+    """What this host's names for the iptables programs lack, such as `-nft`."""
 
     @property
     def is_ipv6(self) -> bool:
@@ -82,6 +87,11 @@ class FirewallState:
 
 
 def check_firewall(state: FirewallState) -> Iterator[Finding]:
+    for finding in _check_all(state):
+        yield replace(finding, fix=omit_suffix(finding.fix, state.omitted_suffix))
+
+
+def _check_all(state: FirewallState) -> Iterator[Finding]:
     same = ", like Docker's" if state.backend in state.docker_backends else ""
     yield ok("firewall.backend", f"rules are created with {state.backend}{same}")
     if len(state.docker_backends) > 1:
@@ -201,6 +211,17 @@ def _check_bridge(probe: BridgeProbe) -> Iterator[Finding]:
 
 
 def _check_ports(state: FirewallState) -> Iterator[Finding]:
+    blocked_device = state.port_probe.device if state.port_probe and state.blocked else ""
+    for bridge in state.lan_bridges:
+        report = warning if bridge == blocked_device else note
+        yield report(
+            "firewall.policy",
+            lan_bridges.PROBLEM.format(bridge=bridge),
+            why=lan_bridges.REASON,
+            fix=as_comment(lan_bridges.REMEDY.format(bridge=bridge)),
+        )
+    if blocked_device in state.lan_bridges:
+        return  # our rules come first, so no exception would help
     blockers = list(_find_blockers(state))
     for blocker in blockers:
         yield _describe_blocker(blocker, state)

@@ -49,6 +49,7 @@ def blocking(
     ("state", "expected"),
     [
         (_FIREWALL, []),
+        (replace(_FIREWALL, lan_bridges=("br0",)), ["firewall.policy note"]),
         (
             replace(_FIREWALL, docker_backends=("iptables-nft", "iptables-legacy")),
             ["firewall.backend warning"],
