@@ -231,9 +231,7 @@ class VxlanFdb:
 
     def modes(self) -> dict[int, VxlanMode]:
         """What the kernel should carry, by connection ID."""
-        modes = self._plan.vxlan_modes()
-        ends = self._plan.list_connected()
-        return {end.conn_id: modes.get(end.address, VxlanMode.NOTHING) for end in ends}
+        return self._plan.connection_modes()
 
     async def apply(self) -> None:
         """Read the kernel's entries and reconcile them with the plan."""

@@ -73,7 +73,8 @@ class ForwardingPlan:
         """Mark the path as not working, overriding other connections and the previous run."""
         if path := self._paths.get(conn_id):
             for other in self._paths.values():
-                if other.neighbour.address == path.neighbour.address:
+                tests_itself = other.neighbour.name != path.neighbour.name and not other.has_ended
+                if other.neighbour.address == path.neighbour.address and not tests_itself:
                     other.works = False
             self._drop_inherited({path.neighbour.address})
 
@@ -119,6 +120,20 @@ class ForwardingPlan:
         """What the kernel carries with these entries, by address; the default is nothing."""
         modes = dict.fromkeys(self._reached_addresses(), VxlanMode.EVERYTHING)
         return modes | dict.fromkeys(modes.keys() & self._relay_addresses(), VxlanMode.UNICAST)
+
+    def connection_modes(self) -> dict[int, VxlanMode]:
+        """What the kernel carries, by connection ID.
+
+        Hosts behind one NAT share an address, at which VXLAN reaches only the one with the forwarded port.
+        """
+        by_address = self.vxlan_modes()
+        reached = {path.neighbour.address: path.neighbour.name for path in self._paths.values() if path.works}
+        modes = {}
+        for end in self.list_connected():
+            reaches_other = reached.get(end.address, end.name) != end.name
+            mode = by_address.get(end.address, VxlanMode.NOTHING)
+            modes[end.conn_id] = VxlanMode.NOTHING if reaches_other else mode
+        return modes
 
     def wanted(self, network: Network = AUTOMATIC) -> Forwarding:
         """All entries. Of two connections to one peer, the later one receives the heartbeats."""

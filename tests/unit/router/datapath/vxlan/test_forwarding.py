@@ -116,6 +116,27 @@ def test_held_path_removes_entries_of_earlier_connections_and_runs(plan: Forward
     assert plan.vxlan_modes().get("10.0.0.2", VxlanMode.NOTHING) is VxlanMode.EVERYTHING
 
 
+def test_hosts_that_share_an_address_have_separate_paths(plan: ForwardingPlan) -> None:
+    plan.add(neighbour(2, ONE, "10.0.0.2"))
+    plan.start_forwarding(1)
+    plan.stop_forwarding(2)
+    assert FLOOD in plan.wanted().entries
+    assert plan.connection_modes() == {1: VxlanMode.EVERYTHING, 2: VxlanMode.NOTHING}
+    plan.end(1)
+    plan.add(neighbour(3, TWO, "10.0.0.2"))
+    assert plan.connection_modes() == {2: VxlanMode.NOTHING, 3: VxlanMode.EVERYTHING}
+
+
+def test_host_that_returns_under_another_name_takes_over_its_address(plan: ForwardingPlan) -> None:
+    plan.start_forwarding(1)
+    plan.end(1)
+    plan.add(neighbour(2, ONE, "10.0.0.2"))
+    plan.start_forwarding(2)
+    assert plan.connection_modes() == {2: VxlanMode.EVERYTHING}
+    plan.stop_forwarding(2)
+    assert FLOOD not in plan.wanted().entries
+
+
 def test_disconnected_peer_that_is_reachable_through_others_loses_its_entries(plan: ForwardingPlan) -> None:
     plan.start_forwarding(1)
     assert not plan.has_lingering_peers(frozenset({TWO})), "it is connected"
