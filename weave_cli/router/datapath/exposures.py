@@ -107,8 +107,8 @@ class ExposureManager:
             wanted = {key: exposure for key, exposure in self._exposures.items() if key != cidr}
             await self._apply(wanted.values())
             self._exposures = wanted
-            self._save()
             await asyncio.to_thread(remove_exposed, cidr)
+            self._save()  # last, so that a full disk does not leave the address without its firewall rules
             await self._notify()
 
     async def set_dns(self, *, wants_dns: bool) -> None:

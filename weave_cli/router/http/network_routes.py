@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 from aiohttp import web
 
 from weave_cli.base.errors import UsageError, WeaveError
@@ -45,7 +47,8 @@ class NetworkRoutes:
         if text not in TRUE_VALUES | FALSE_VALUES:
             raise UsageError(f"unable to parse skipNAT option: {text}")
         try:
-            await self._router.exposures.expose(cidr, masquerades=text not in TRUE_VALUES)
+            # A client that disconnects must not leave an address without its firewall rules.
+            await asyncio.shield(self._router.exposures.expose(cidr, masquerades=text not in TRUE_VALUES))
         except WeaveError as error:
             return text_response(f"unable to expose: {error.message}\n", status=500)
         return web.Response(status=204)
@@ -53,7 +56,7 @@ class NetworkRoutes:
     async def hide(self, request: web.Request) -> web.Response:
         cidr = _parse_exposed_cidr(request)
         try:
-            await self._router.exposures.hide(cidr)
+            await asyncio.shield(self._router.exposures.hide(cidr))
         except WeaveError as error:
             return text_response(f"unable to hide: {error.message}\n", status=500)
         return web.Response(status=204)

@@ -2,9 +2,11 @@ from __future__ import annotations
 
 import asyncio
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
+from weave_cli.base.errors import StoreError
 from weave_cli.host.firewall.facts import Exposure
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.ipv6 import Ipv6Subnets
@@ -94,3 +96,20 @@ def test_change_waits_until_the_addresses_are_restored(
         return upkeep
 
     assert [exposure.cidr for exposure in asyncio.run(expose_early()).wanted] == [ONE, TWO]
+
+
+async def test_address_leaves_with_its_rules_although_the_disk_is_full(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    on_bridge = [ONE]
+    monkeypatch.setattr(exposures_module, "read_exposed", lambda: tuple(on_bridge))
+    monkeypatch.setattr(exposures_module, "remove_exposed", on_bridge.remove)
+    store, upkeep = Store(tmp_path / "weave.db"), Upkeep()
+    commit = Mock(side_effect=StoreError("the disk is full"))
+    exposures = ExposureManager(store, upkeep.set_exposures, commit, Ipv6Subnets())
+    await exposures.recall()
+    with pytest.raises(StoreError):
+        await exposures.hide(ONE)
+    store.close()
+    assert not upkeep.wanted
+    assert not on_bridge
