@@ -69,8 +69,9 @@ _CONNECTION: Final = 1
 Request = Callable[..., Coroutine[Any, Any, aiohttp.ClientResponse]]
 
 
-async def _ignore_networks(_isolated_networks: frozenset[Network]) -> None:
+async def _ignore_networks(_isolated_networks: frozenset[Network]) -> dict[Network, Any]:
     """There is no data path."""
+    return {}
 
 
 class _Connections:

@@ -17,6 +17,7 @@ from tests.kernel.namespaces import Underlay, call_in, udp_socket
 from tests.kernel.passwords import PASSWORD, connections, logs_of, password_option
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
+from weave_cli.base.errors import HostError
 from weave_cli.base.names import PeerName
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.host.network import remove_network
@@ -318,8 +319,9 @@ def test_a_removal_is_completed_although_its_client_has_disconnected(
 ) -> None:
     host = underlay.host()
 
-    async def on_change(networks: frozenset[Network]) -> None:
+    async def on_change(networks: frozenset[Network]) -> dict[Network, HostError]:
         assert all(is_link_present(network.bridge) for network in networks)
+        return {}
 
     async def scenario() -> None:
         await (before := make_manager(_ignore_change)).open()
@@ -351,11 +353,12 @@ def test_network_is_not_removed_while_the_next_router_adopts_it(underlay: Underl
         await before.ensure(RED.key)
         removals: list[asyncio.Task[bool]] = []
 
-        async def on_change(networks: frozenset[Network]) -> None:
+        async def on_change(networks: frozenset[Network]) -> dict[Network, HostError]:
             if not removals:
                 removals.append(asyncio.create_task(manager.drop(RED.key)))
                 await asyncio.sleep(0.3)
             assert all(is_link_present(network.bridge) for network in networks)
+            return {}
 
         manager = make_manager(on_change)
         await manager.open()
@@ -379,4 +382,5 @@ def make_manager(on_change: OnChange, idle_s: float = 60.0) -> IsolatedNetworkMa
     )
 
 
-async def _ignore_change(_isolated_networks: frozenset[Network]) -> None: ...
+async def _ignore_change(_isolated_networks: frozenset[Network]) -> dict[Network, HostError]:
+    return {}

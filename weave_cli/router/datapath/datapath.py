@@ -10,6 +10,7 @@ import logging
 import random
 from collections.abc import Callable, Collection, Mapping
 
+from weave_cli.base.errors import HostError
 from weave_cli.base.names import PeerName
 from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import Tasks
@@ -182,8 +183,9 @@ class DataPath:
         if (sleeve := self.connections.sleeve.overlays.get(conn_id)) and sleeve.is_working:
             self.connections.vxlan.drive(conn_id, lambda overlay, now: overlay.check(now))
 
-    async def _apply_isolated_networks(self, isolated_networks: frozenset[Network]) -> None:
+    async def _apply_isolated_networks(self, networks: frozenset[Network]) -> Mapping[Network, HostError]:
         self._traffic.on_devices_changed()
-        await self.connections.kernel.set_networks(isolated_networks)
-        await self.connections.sleeve.taps.set_networks(isolated_networks, self.mtu)
-        self._on_isolated_networks(frozenset(network.vni for network in isolated_networks))
+        await self.connections.kernel.set_networks(networks)
+        errors = await self.connections.sleeve.taps.set_networks(networks, self.mtu)
+        self._on_isolated_networks(frozenset(network.vni for network in networks))
+        return errors

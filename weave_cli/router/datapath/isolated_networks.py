@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from typing import Final
 
@@ -37,8 +37,8 @@ _IDLE_S: Final = 60.0
 #: After `ensure`, a network cannot be dropped for this long: its container is about to be attached.
 _ATTACH_GRACE_S: Final = 2.0
 
-#: Connects these networks to the data path; called again after devices were recreated.
-OnChange = Callable[[frozenset[Network]], Awaitable[None]]
+#: Connects these networks to the data path, also after devices were recreated. Returns those that failed.
+OnChange = Callable[[frozenset[Network]], Awaitable[Mapping[Network, HostError]]]
 
 
 class IsolatedNetworkManager:
@@ -73,6 +73,7 @@ class IsolatedNetworkManager:
         self.limit = limit
         #: What the filters of each network admit.
         self._admitted: dict[Network, Admitted] = {}
+        self._errors: Mapping[Network, HostError] = {}
         self._idle_s = idle_s
         self._used_at: dict[Network, float] = {}
         self._reserved_until: dict[Network, float] = {}
@@ -93,7 +94,7 @@ class IsolatedNetworkManager:
             except HostError as error:
                 log.error("isolated network %06x: %s", network.vni, error)
         if self._used_at:
-            await self._on_change(self.isolated_networks)
+            self._errors = await self._on_change(self.isolated_networks)
         self._is_open.set()
 
     async def ensure(self, key: str) -> Network:
@@ -114,12 +115,22 @@ class IsolatedNetworkManager:
             self.limit.refuse(Use.OTHER_NETWORK)
         async with self.changing:
             if not self._is_current(network):
-                await asyncio.to_thread(self._create_devices, network)
-                self._used_at[network] = read_steady()
-                await self._on_change(self.isolated_networks)
-                log.info("network %s is isolated network %06x", key, network.vni)
+                creation = asyncio.create_task(self._create(network))
+                try:
+                    await asyncio.shield(creation)
+                finally:
+                    # A cancelled creation would lose its open TAP device, whose name then stays taken.
+                    await asyncio.wait((creation,))
             self._used_at[network] = read_steady()
             yield network
+
+    async def _create(self, network: Network) -> None:
+        await asyncio.to_thread(self._create_devices, network)
+        self._used_at[network] = read_steady()
+        self._errors = await self._on_change(self.isolated_networks)
+        if error := self._errors.get(network):
+            raise error
+        log.info("network %s is isolated network %06x", network.key, network.vni)
 
     async def drop(self, key: str) -> bool:
         """Remove the network's devices; False if there are none, or a container uses them."""
@@ -179,7 +190,7 @@ class IsolatedNetworkManager:
                 await asyncio.to_thread(self._create_devices, network)
             await self._correct_mtus()
             if broken:
-                await self._on_change(self.isolated_networks)
+                self._errors = await self._on_change(self.isolated_networks)
 
     async def _remove(self, network: Network) -> bool:
         if not await asyncio.to_thread(remove_network, network):
@@ -190,10 +201,12 @@ class IsolatedNetworkManager:
         self._reserved_until.pop(network, None)
         self._admitted.pop(network, None)
         log.info("removed unused isolated network %06x", network.vni)
-        await self._on_change(self.isolated_networks)
+        self._errors = await self._on_change(self.isolated_networks)
         return True
 
     def _is_current(self, network: Network) -> bool:
+        if network in self._errors:
+            return False
         admitted = self.limit.find_admitted(network.key)
         return self._is_ready(network) and self._admitted.get(network) == admitted
 

@@ -327,7 +327,8 @@ class Host(assembled_routers.Host):
             self.has_data_path = False
 
         core.open, core.close, connections.sleeve.prepare = open_data_path, close_data_path, prepare
-        connections.resume = connections.kernel.set_networks = taps.set_networks = _succeed
+        connections.resume = connections.kernel.set_networks = _succeed
+        taps.set_networks = lambda *_: asyncio.sleep(0, {})
         core.isolated_networks.repair = _succeed
         connections.start_connection = self._start_connection
         connections.end_connection = lambda conn_id: self._neighbours.pop(conn_id, None)

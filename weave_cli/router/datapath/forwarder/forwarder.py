@@ -6,6 +6,7 @@ Input is handled in batches, so that output can be packed and sent together.
 from __future__ import annotations
 
 import logging
+import os
 from collections.abc import Callable
 from typing import Final
 
@@ -125,7 +126,7 @@ class FrameForwarder:
         match message:
             case SetIsolatedNetwork(vni=vni, members=members):
                 if descriptor is not None:
-                    self._add_network(vni, self._open_port(descriptor))
+                    self._add_network(vni, descriptor)
                 if port := self._by_mark.get(mark_of(vni)):
                     port.switch.set_members(members)
                     port.clear_plans()
@@ -215,9 +216,15 @@ class FrameForwarder:
             self._drops.summarise(now)
             self._next_summary = None if self._drops.is_quiet else now + SUMMARY_CHECK_S
 
-    def _add_network(self, vni: int, tap: Tap) -> None:
+    def _add_network(self, vni: int, descriptor: int) -> None:
         self._forget_network(vni)
-        port = NetworkPort(Network(vni), self._us, tap, self._neighbours, self._drops)
+        try:
+            tap = self._open_port(descriptor)
+            port = NetworkPort(Network(vni), self._us, tap, self._neighbours, self._drops)
+        except OSError as error:
+            log.warning("the TAP device of isolated network %06x is gone: %s", vni, error.strerror)
+            os.close(descriptor)
+            return
         self.ports[tap.fd] = self._by_mark[port.mark] = port
         port.switch.set_routes(self._routes.unicast, self._routes.broadcast)
         port.switch.set_vxlan_mode(self._neighbours.vxlan_mode)

@@ -97,16 +97,22 @@ class TapPorts:
         self._members: Mapping[int, frozenset[PeerName]] = {}
         self._by_vxlan: set[PeerName] = set()
 
-    async def set_networks(self, isolated: Collection[Network], mtu: int) -> None:
-        """Set this host's networks, whose bridges exist already. Raises HostError."""
+    async def set_networks(self, isolated: Collection[Network], mtu: int) -> dict[Network, HostError]:
+        """Set this host's networks, whose bridges exist already. Returns the errors of those that failed."""
         for vni in self._ports.keys() - {network.vni for network in (AUTOMATIC, *isolated)}:
             self._ports.pop(vni).close()
             self._process.send(ForgetIsolatedNetwork(vni=vni))
+        errors = {}
         for network in isolated:
-            if network.vni in self._ports and is_link_present(network.tap):
-                await self._ports[network.vni].attach(mtu)
-            else:
-                await self._open(network, mtu)
+            try:
+                if network.vni in self._ports and is_link_present(network.tap):
+                    await self._ports[network.vni].attach(mtu)
+                else:
+                    await self._open(network, mtu)
+            except HostError as error:
+                log.error("isolated network %06x: %s", network.vni, error)
+                errors[network] = error
+        return errors
 
     def set_members(self, members: Mapping[int, frozenset[PeerName]]) -> None:
         """Set which other peers have each isolated network, by VNI."""
