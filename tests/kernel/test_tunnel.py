@@ -18,6 +18,7 @@ from tests.kernel.namespaces import Host, Underlay, packet_socket, udp_socket
 from tests.kernel.passwords import PASSWORD, connections, logs_of, password_option
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
+from tests.kernel.test_fault_containment import kill_sleeve_process
 from weave_cli.base.names import PeerName
 from weave_cli.net.networks import AUTOMATIC, derive_isolated_network
 from weave_cli.net.overlays import FLOOD_MAC
@@ -98,6 +99,19 @@ def test_traffic_continues_while_a_router_restarts(
         pinging.send_signal(signal.SIGINT)
         summary = pinging.communicate()[0]
     assert " 0% packet loss" in summary, summary
+
+
+def test_a_restarted_sleeve_process_gets_a_new_key_although_the_tunnel_works(
+    router: Callable[[], TunnelRouter], underlay: Underlay
+) -> None:
+    one, two = start_pair(router)
+    near, _ = one.host.container(), two.host.container()
+    kill_sleeve_process(one)
+    eventually(lambda: "its session key cannot be reused" in one.log(), lambda: logs_of(one, two))
+    ping(underlay, near, 2)
+    eventually(lambda: one.log().count("connection established") > 1, one.log)
+    wait_for(one, "wireguard")
+    assert "replayed" not in two.log()
 
 
 def test_host_that_returns_with_another_password_is_cut_off(router: Callable[[], TunnelRouter]) -> None:

@@ -62,6 +62,8 @@ class Failover:
                 self._sleeve.drive(connection.id, SleeveConnection.check_for_silence)
                 self._kernel.stop_forwarding(connection.id)
                 self._apply(connection, switch.held(overlay, reason))
+            case Failed(reason=reason, ends_connection=True):
+                self.give_up(connection, reason)
             case Failed(reason=reason):
                 self._apply(connection, switch.failed(overlay, reason))
 

@@ -108,6 +108,8 @@ class Failed:
     """The overlay has failed permanently on this connection."""
 
     reason: str
+    ends_connection: bool = False
+    """Whether to close the connection even if another overlay works."""
 
 
 @dataclass(frozen=True, slots=True)

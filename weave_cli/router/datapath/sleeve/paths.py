@@ -225,7 +225,9 @@ class SleevePaths(Paths[SleeveConnection]):
         for conn_id, path in list(self._paths.items()):
             if path.settings.session_key is not None:
                 # The sequence numbers are lost, and a nonce must not be reused with the same key.
-                self._report(conn_id, Failed(f"{reason}, and its session key cannot be reused"))
+                self.release(conn_id)
+                failure = Failed(f"{reason}, and its session key cannot be reused", ends_connection=True)
+                self._report(conn_id, failure)
 
     def _on_message(self, message: Message) -> None:
         match message:

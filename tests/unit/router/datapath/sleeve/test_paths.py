@@ -8,7 +8,7 @@ import pytest
 
 from weave_cli.base.names import PeerName
 from weave_cli.router.datapath.connection import Connection
-from weave_cli.router.datapath.forwarder.messages import MacWithdrawn, Message
+from weave_cli.router.datapath.forwarder.messages import MacWithdrawn, Message, SetNeighbour
 from weave_cli.router.datapath.overlay.heartbeat_pace import Latency
 from weave_cli.router.datapath.overlay.interface import Failed, VxlanMode
 from weave_cli.router.datapath.settings import DataPathSettings
@@ -88,3 +88,14 @@ async def test_addresses_at_peers_that_do_not_respond_are_withdrawn(monkeypatch:
     assert not sent
     paths.taps.forget_all_macs({THEM})
     assert sent == [MacWithdrawn(mac=MAC, peer=THEM)]
+
+
+async def test_the_next_process_gets_no_used_key(monkeypatch: pytest.MonkeyPatch) -> None:
+    paths = Paths()
+    paths.add_connection(1)
+    paths.add_connection(2, session_key=bytes(32))
+    paths._on_process_exit("it ended")
+    sent: list[Message] = []
+    monkeypatch.setattr(paths.process, "send", sent.append)
+    paths._send_state()
+    assert [message.conn_id for message in sent if isinstance(message, SetNeighbour)] == [1]
