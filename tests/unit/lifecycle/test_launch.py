@@ -48,7 +48,7 @@ def settings(api: CannedRouterApi) -> Settings:
 
 def _make_network(engine: FakeEngine, container: FakeContainer) -> None:
     if container.name.startswith("weaveplugin"):
-        engine.add_network("weave", "weavemesh")
+        engine.add_network_row("network-weave", "weavemesh", name="weave")
 
 
 def _launch(
