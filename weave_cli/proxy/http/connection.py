@@ -32,7 +32,7 @@ from weave_cli.proxy.http.exchange import (
     parse_target,
 )
 from weave_cli.proxy.http.messages import Body, BodyTooLargeError, write_request, write_response
-from weave_cli.proxy.http.pipe import BufferedReader, copy_to_end
+from weave_cli.proxy.http.pipe import BufferedReader, copy_input, copy_output
 from weave_cli.proxy.http.relay import Relay, RelayAbortedError, exchange_error_response
 from weave_cli.proxy.http.streams import Stream
 
@@ -127,7 +127,11 @@ class ClientConnection:
         except DockerError as error:
             raise RelayAbortedError(f"cannot relay HTTP/2: {describe_with_hint(error)}") from error
         await self._docker.stream.send(data)
-        await asyncio.gather(copy_to_end(self._client, self._docker), copy_to_end(self._docker, self._client))
+        upload = asyncio.create_task(copy_input(self._client, self._docker))
+        try:
+            await copy_output(self._docker, self._client)
+        finally:
+            await cancel(upload)
         return False
 
     async def _read_head(self) -> bytes | None:

@@ -11,6 +11,8 @@ from weave_cli.proxy.http.streams import Stream
 
 #: Let other connections run after this many chunks without a pause.
 _CHUNKS_PER_YIELD: Final = 8
+#: Keeps an endless input from using a whole core while it is discarded.
+_DISCARD_PAUSE_S: Final = 0.002
 
 
 class BufferedReader:
@@ -20,6 +22,7 @@ class BufferedReader:
         self.stream = stream
         self.buffer = bytearray()
         self.has_ended = False
+        self.copying_ended = asyncio.Event()
 
     async def fill(self) -> bool:
         """Receive more into the buffer; returns False at the end of the stream."""
@@ -108,8 +111,32 @@ async def copy(reader: BufferedReader, target: Stream, parser: BodyParser | None
     return True
 
 
-async def copy_to_end(source: BufferedReader, target: BufferedReader) -> None:
-    """Copy until the source ends or either connection breaks, then close that direction."""
+async def copy_input(client: BufferedReader, docker: BufferedReader) -> None:
+    """Copy a client's raw stream until it ends or either connection breaks."""
     with suppress(OSError):
-        await copy(source, target.stream)
-    await target.stream.end()
+        await copy(client, docker.stream)
+    await end_input(client, docker)
+
+
+async def end_input(client: BufferedReader, docker: BufferedReader) -> None:
+    """Half-close Docker's connection, and discard what the client still sends.
+
+    A client that is blocked in a write may never read Docker's last output.
+    """
+    await docker.stream.end()
+    client.copying_ended.set()
+    with suppress(OSError):
+        while await client.fill():
+            client.buffer.clear()
+            await asyncio.sleep(_DISCARD_PAUSE_S)
+
+
+async def copy_output(docker: BufferedReader, client: BufferedReader) -> None:
+    """Copy Docker's raw stream, and then wait for `end_input`, unless a connection has broken.
+
+    The input could then wait forever: Docker accepts no more while the container's output is not read.
+    """
+    with suppress(OSError):
+        await copy(docker, client.stream)
+        await client.stream.end()
+        await client.copying_ended.wait()

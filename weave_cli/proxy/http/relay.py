@@ -28,7 +28,7 @@ from weave_cli.proxy.http.exchange import (
     error_response,
 )
 from weave_cli.proxy.http.messages import Body, write_response
-from weave_cli.proxy.http.pipe import BufferedReader, copy, copy_to_end
+from weave_cli.proxy.http.pipe import BufferedReader, copy, copy_input, copy_output, end_input
 
 log = logging.getLogger(__name__)
 
@@ -87,11 +87,11 @@ class Relay:
         """Send the body; then pass on the client's half-close to Docker."""
         try:
             if not await copy(self._client, self._docker.stream, self._body):
-                await self._docker.stream.end()
+                await end_input(self._client, self._docker)
                 return
             self._request_sent.set()
             if self._is_stream:
-                await copy_to_end(self._client, self._docker)
+                await copy_input(self._client, self._docker)
                 return
             while len(self._client.buffer) < _MAX_READ_AHEAD:
                 if not await self._client.fill():
@@ -102,7 +102,7 @@ class Relay:
             raise RelayAbortedError(f"invalid request body: {error.message}") from error
         except OSError:
             # Either side may be gone. Docker may have responded already, so only end the request.
-            await self._docker.stream.end()
+            await end_input(self._client, self._docker)
 
     async def _relay_response(self) -> bool:
         """Pass interim responses and the final one."""
@@ -150,6 +150,8 @@ class Relay:
                 await self._client.stream.send(data + view[:consumed])
             del self._docker.buffer[:consumed]
             return await copy(self._docker, self._client.stream, body)
+        except ConnectionResetError:  # if it was Docker, the client must still get what has been sent
+            return False
         except MalformedMessageError as error:
             raise RelayAbortedError(f"invalid response from Docker: {error.message}") from error
 
@@ -184,13 +186,12 @@ class Relay:
         return await self._wait_for_request() and keeps_alive
 
     async def _stream(self) -> None:
-        """Copy everything both ways, until Docker closes and then the client."""
+        """Copy everything both ways, until both sides have closed or a connection breaks."""
         self._is_stream = True
         if self._request_sent.is_set():
             await cancel(self._upload)
-            self._upload = asyncio.create_task(copy_to_end(self._client, self._docker))
-        await copy_to_end(self._docker, self._client)
-        await asyncio.wait((self._upload,))
+            self._upload = asyncio.create_task(copy_input(self._client, self._docker))
+        await copy_output(self._docker, self._client)
 
     async def _wait_for_request(self) -> bool:
         """Wait until Docker has the whole request, as it may respond early; False if it closes."""

@@ -102,9 +102,13 @@ class TlsStream(Stream):
     async def end(self) -> None:
         async with self._sending:
             with suppress(ssl.SSLError, OSError):
+                # `unwrap` also looks for the client's close, and any data before that would be a fatal error.
+                unread = self._incoming.read()
                 try:
                     self._tls.unwrap()  # closes only our direction
                 finally:
+                    if unread:
+                        self._incoming.write(unread)
                     await self._flush()
             await super().end()
 

@@ -165,3 +165,36 @@ def test_protocol_violations_are_errors(ends: Ends, data: bytes) -> None:
     ends.links[0].sock.sendall(data)
     with pytest.raises(FrameError):
         ends.step()
+
+
+def _fill(ends: Ends, sockets: tuple[socket.socket, ...]) -> None:
+    idle_steps = 0
+    while idle_steps < 30:
+        idle_steps += 1
+        for sock in sockets:
+            with suppress(BlockingIOError):
+                sock.send(bytes(WINDOW))
+                idle_steps = 0
+        ends.step()
+
+
+def _is_reset(sock: socket.socket) -> bool:
+    return bool(sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR))
+
+
+@pytest.mark.parametrize("dying", [0, 1], ids=["client", "server"])
+def test_a_side_that_dies_while_both_directions_are_full_resets_the_other(ends: Ends, dying: int) -> None:
+    sockets = ends.dial(1), ends.answer(1)
+    _fill(ends, sockets)
+    sockets[dying].close()
+    ends.until(lambda: _is_reset(sockets[1 - dying]))
+    assert len(ends.local) == len(ends.remote) == 0
+
+
+def test_a_lost_link_is_noticed_while_both_directions_are_full(ends: Ends) -> None:
+    _fill(ends, (ends.dial(1), ends.answer(1)))
+    ends.links[1].sock.shutdown(socket.SHUT_RDWR)
+    for tunnel in (ends.local, ends.remote):
+        with pytest.raises(LinkClosedError):
+            for _ in range(1000):
+                tunnel.step(0, {})
