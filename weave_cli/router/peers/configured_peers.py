@@ -12,6 +12,7 @@ import asyncio
 import ipaddress
 import json
 import logging
+import math
 import socket
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
@@ -60,6 +61,8 @@ class ConfiguredPeers:
         self._refresh_resolver = refresh_resolver
         self._interval_s = interval_s
         self._unresolved: list[str] = []
+        #: The stored order of the targets, whose lookups end in any order.
+        self._positions: dict[str, int] = {}
         #: Targets that the user did not choose. They expire, and are never stored.
         self._brief: set[str] = set()
         self.invited: dict[str, str] = {}
@@ -92,6 +95,7 @@ class ConfiguredPeers:
         """
         saved = self._store.targets()
         self._unresolved = list(peers if saved is None else saved)
+        self._positions = {peer: position for position, peer in enumerate(self._unresolved)}
         if (invited := read_invited(self._store)) is not None:
             self.invited = invited
         elif recalled := {peer: key for peer, key in self.recall_invited().items() if peer not in peers}:
@@ -100,14 +104,17 @@ class ConfiguredPeers:
 
     async def resume(self) -> None:
         """Connect to the targets that `restore` loaded."""
-        await self._resolve_pending()
+        await self._look_up_each(self._unresolved)
         self._task = supervise("lookup of peers", self._resolve_periodically)
 
     async def connect(self, peers: Sequence[str], *, replace: bool) -> Sequence[str]:
         """Add peers or replace all of them. Returns an error message for each that does not resolve."""
         targets, errors = await self.resolve(peers)
+        if errors and not targets:  # a typo must not erase the working targets
+            return errors
         if replace:
             self._unresolved.clear()
+            self._positions.clear()
         self._brief.difference_update(peers)
         self.invited = {peer: key for peer, key in self.invited.items() if peer not in peers}
         self._connect(targets, replace=replace)
@@ -158,7 +165,8 @@ class ConfiguredPeers:
 
     def wanted(self) -> list[str]:
         """All targets as the user spelled them, including unresolved ones."""
-        return [*self._node.direct.texts(), *self._unresolved]
+        resolved = sorted(self._node.direct.texts(), key=lambda peer: self._positions.get(peer, math.inf))
+        return [*resolved, *self._unresolved]
 
     def stop(self) -> None:
         if self._task:
@@ -175,31 +183,38 @@ class ConfiguredPeers:
 
     async def resolve(self, peers: Sequence[str]) -> tuple[list[DirectTarget], list[str]]:
         """Return the resolved targets, and an error message for each of the others."""
-        if peers and self._refresh_resolver is not None:
-            await in_thread(self._refresh_resolver, "resolver")
+        await self._prepare_lookups(peers)
         return await resolve_targets(peers)
 
-    async def _resolve_pending(self) -> None:
-        targets, errors = await self.resolve(self._unresolved)
-        resolved = {target.text for target in targets}
-        # A target may have been forgotten during the lookup.
-        wanted = [target for target in targets if target.text in self._unresolved]
-        self._unresolved = [peer for peer in self._unresolved if peer not in resolved]
-        self._connect(wanted, replace=False)
-        for error in errors:
-            log.warning("%s; trying again in %.0f s", error, self._interval_s)
+    async def _prepare_lookups(self, peers: Sequence[str]) -> None:
+        if peers and self._refresh_resolver is not None:
+            await in_thread(self._refresh_resolver, "resolver")
+
+    async def _look_up_each(self, peers: Sequence[str]) -> None:
+        """Use each address as soon as it is known, so that a slow name delays no other peer."""
+        await self._prepare_lookups(peers)
+        await asyncio.gather(*map(self._look_up, peers))
+
+    async def _look_up(self, peer: str) -> None:
+        try:
+            target = await resolve_target(peer)
+        except UsageError as error:
+            # A name that no longer resolves keeps its last address: the name server may be down.
+            if peer in self._unresolved:
+                log.warning("%s; trying again in %.0f s", error.message, self._interval_s)
+            return
+        if peer in self._unresolved:
+            self._unresolved = [other for other in self._unresolved if other != peer]
+            self._connect([target], replace=False)
+        else:  # this ignores a target that was forgotten during the lookup
+            self._node.update_addresses([target], self._clock())
+        self._pump()
 
     async def _resolve_periodically(self) -> None:
         while True:
             await asyncio.sleep(time_to_tick(self._interval_s))
-            if self._unresolved:
-                await self._resolve_pending()
-                self._pump()
-            if unconnected := [text for text in self._node.direct.unconnected() if has_name(text)]:
-                # A name that no longer resolves keeps its last address: the name server may be down.
-                targets, _ = await self.resolve(unconnected)
-                self._node.update_addresses(targets, self._clock())
-                self._pump()
+            unconnected = filter(has_name, self._node.direct.unconnected())
+            await self._look_up_each([*self._unresolved, *unconnected])
 
 
 def read_invited(store: Store) -> dict[str, str] | None:

@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import threading
 from collections.abc import Iterable, Sequence
 from typing import Any, cast
 
@@ -191,3 +192,31 @@ async def test_lookups_continue_after_a_lack_of_threads(resolver, quick_restarts
     resolver["late"] = "10.0.0.2"
     await until(lambda: "late" in node.wanted)
     peers.stop()
+
+
+@pytest.mark.parametrize("is_restart", [True, False])
+async def test_slow_name_delays_no_other_peer(resolver, monkeypatch, is_restart):
+    node = FakeNode()
+    peers = make_peers(node, FakeStore(["slow", "host1"]))
+    resolver["slow"] = "10.0.0.2"
+    peers.restore([])
+    if not is_restart:
+        await peers.resume()
+    may_answer, resolve = threading.Event(), socket.getaddrinfo
+
+    def resolve_slowly(host, *args, **kwargs):
+        if host == "slow":
+            may_answer.wait()
+        return resolve(host)
+
+    monkeypatch.setattr(socket, "getaddrinfo", resolve_slowly)
+    resolver.update(host1="10.0.1.1", slow="10.0.1.2")
+    resuming = [asyncio.create_task(peers.resume())] if is_restart else []
+    try:
+        await until(lambda: node.wanted.get("host1") == "10.0.1.1")
+    finally:
+        may_answer.set()
+    await until(lambda: node.wanted.get("slow") == "10.0.1.2")
+    await asyncio.gather(*resuming)
+    peers.stop()
+    assert peers.wanted() == ["slow", "host1"]
