@@ -273,12 +273,12 @@ class DnsResponder:
         if query.question_count != 1:
             return _fixed(_body(flags | RA, _NXDOMAIN, query))
         if address is None:
-            if query.record_type in ZONE_TYPES:
-                return Unanswered.ASK_UPSTREAM
             # A prefix such as 32.10.in-addr.arpa has names below it.
             octets = query.labels[: -len(_REVERSE)]
             is_prefix = len(octets) < 4 and all(map(bytes.isdigit, octets))
-            return _fixed(self._negative(flags, _NOERROR if is_prefix else _NXDOMAIN, query, _QUESTION_NAME))
+            if is_prefix and query.record_type not in ZONE_TYPES:
+                return _fixed(self._negative(flags, _NOERROR, query, _QUESTION_NAME))
+            return Unanswered.ASK_UPSTREAM  # a delegation may use any labels (RFC 2317)
         hostname = self._names.reverse(address)
         data = encode_name(hostname) if hostname is not None else None
         if data is None:

@@ -139,10 +139,11 @@ def test_hostname_that_is_invalid_in_dns_is_forwarded_upstream(hostname: str) ->
 
 @pytest.mark.parametrize(
     "name",
-    ["x.in-addr.arpa.", "x.0.0.10.in-addr.arpa.", "256.0.0.10.in-addr.arpa.", "5.1.0.0.10.in-addr.arpa."],
+    ["5.0-25.2.0.192", "5.0/25.2.0.192", "5.0.2.0.192", "lb._dns-sd._udp.0.2.0.192", "256.0.0.10", "x"],
 )
-def test_reverse_names_without_a_valid_address_get_nxdomain(name: str) -> None:
-    assert ask(name, "PTR").rcode() == dns.rcode.NXDOMAIN
+def test_reverse_names_without_a_valid_address_are_forwarded(name: str) -> None:
+    packet = dns.message.make_query(f"{name}.in-addr.arpa.", "PTR").to_wire()
+    assert make_answerer().prepare(packet, over_udp=True, find_client=Client) is Unanswered.ASK_UPSTREAM
 
 
 @pytest.mark.parametrize("kind", ["DS", "DNSKEY", "NS", "SOA", "RRSIG", "CDS"])
