@@ -32,13 +32,13 @@ def _read_objects(labels: Mapping[str, str]) -> _Objects:
     return objects
 
 
-def list_services(name: str, labels: Mapping[str, str]) -> set[str]:
+def list_services(name: str, labels: Mapping[str, str], protocol: str = "") -> set[str]:
     """The services that a container belongs to: those in its labels, else Compose's, else its name."""
-    if named := {service for kind, service in _read_objects(labels) if kind.endswith(".services")}:
+    if named := {service for kind, service in _read_objects(labels) if kind.endswith(f"{protocol}.services")}:
         return named
     if PROJECT_LABEL in labels and SERVICE_LABEL in labels:
-        return {f"{labels[SERVICE_LABEL]}-{labels[PROJECT_LABEL]}"}
-    return {name}
+        name = f"{labels[SERVICE_LABEL]}-{labels[PROJECT_LABEL]}"
+    return {"-".join(re.findall(r"[^\W_]+", name))}  # Traefik replaces all punctuation
 
 
 def _is_disabled(labels: Mapping[str, str]) -> bool:
@@ -91,11 +91,15 @@ def _read_definitions(name: str, labels: Mapping[str, str]) -> _Objects:
     """A container's middlewares and routers. As in Traefik, routers default to the container's service."""
     if _is_disabled(labels):
         return {}
-    default = {"service": min(list_services(name, labels))}
+    objects = _read_objects(labels)
+    defaults = {
+        kind: {"service": min(list_services(name, labels, kind.removesuffix(".routers")))}
+        for kind in {kind for kind, _ in objects if kind.endswith(".routers")}
+    }
     return {
-        (kind, key): default | options if kind.endswith(".routers") else options
-        for (kind, key), options in _read_objects(labels).items()
-        if not kind.endswith(".services")
+        (kind, key): defaults.get(kind, {}) | options
+        for (kind, key), options in objects.items()
+        if not kind.endswith(".services")  # the servers of a service may differ
     }
 
 
@@ -106,16 +110,13 @@ def find_conflicts(containers: Iterable[tuple[str, str, Mapping[str, str]]]) -> 
     differing: dict[tuple[str, str], set[_Key]] = defaultdict(set)
     merged = set()
     for title, name, labels in containers:
-        if _is_disabled(labels):
-            continue
         rules = {}
-        for (kind, key), options in _read_objects(labels).items():
-            if not kind.endswith(".services"):  # the servers of a service may differ
-                other, expected = definitions.setdefault((kind, key), (title, options))
-                if options != expected:
-                    differing[other, title].add((kind, key))
-                if "rule" in options and "@" not in options.get("service", ""):
-                    rules[key] = options["rule"]
+        for (kind, key), options in _read_definitions(name, labels).items():
+            other, expected = definitions.setdefault((kind, key), (title, options))
+            if options != expected:
+                differing[other, title].add((kind, key))
+            if "rule" in options and "@" not in options.get("service", ""):
+                rules[key] = options["rule"]
         for service in list_services(name, labels) if rules else ():
             other, expected = sites.setdefault(service, (title, rules))
             if rules.keys().isdisjoint(expected) and set(rules.values()).isdisjoint(expected.values()):
