@@ -278,8 +278,15 @@ def _is_health_presumed(state: Facts) -> bool:
 
 
 def read_networks(details: Facts) -> Mapping[str, Facts]:
-    """A container's networks by name, from `docker inspect` or a row of `docker ps`."""
-    return (details.get("NetworkSettings") or {}).get("Networks") or {}
+    """A container's networks by name, from `docker inspect` or a row of `docker ps`.
+
+    After `--net=SHORT_ID --ip=...`, Docker lists the endpoint under that ID too. This copy is left out.
+    """
+    entries = (details.get("NetworkSettings") or {}).get("Networks") or {}
+    ids = {key: entry.get("NetworkID") or "" for key, entry in entries.items()}
+    named = {network_id for key, network_id in ids.items() if not network_id.startswith(key)}
+    copies = {key for key, network_id in ids.items() if network_id.startswith(key) and network_id in named}
+    return {key: entry for key, entry in entries.items() if key not in copies}
 
 
 def read_row_name(row: Facts) -> str:

@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 from weave_cli.engine.client import Docker
-from weave_cli.engine.facts import Facts, read_networks, read_row_name
+from weave_cli.engine.facts import SHORT_ID_LENGTH, Facts, read_row_name
 from weave_cli.engine.lookup import list_container_rows, list_network_rows
+from weave_cli.engine.network_references import list_joined
 
 #: The kernel's names for their kinds of devices are the same.
 LAN_DRIVERS: Final = ("macvlan", "ipvlan")
@@ -26,13 +27,12 @@ def map_multicast_lan_members(docker: Docker) -> dict[str, set[str]]:
     lans = {row["Id"] for row in networks if is_lan(row) and _has_multicast(row)}
     if not lans:
         return {}
+    names = {row["Id"]: row["Name"] for row in networks}
     # Until its first start, a container lists a network as the user wrote it.
-    ids = {key: row["Id"] for row in networks for key in (row["Id"], row["Id"][:12], row["Name"])}
+    keys = [key for lan in sorted(lans) for key in (lan, lan[:SHORT_ID_LENGTH], names[lan])]
     # This runs for each start, so it must not list all containers.
-    rows = list_container_rows(
-        docker, all=True, filters={"network": [key for key in ids if ids[key] in lans]}
-    )
-    joined = {read_row_name(row): {ids[key] for key in read_networks(row) if key in ids} for row in rows}
+    rows = list_container_rows(docker, all=True, filters={"network": keys})
+    joined = {read_row_name(row): {network_id for network_id, _ in list_joined(row, names)} for row in rows}
     return {name: network_ids for name, network_ids in joined.items() if network_ids & lans}
 
 

@@ -31,8 +31,9 @@ from weave_cli.base.names import (
 )
 from weave_cli.base.settings import is_older
 from weave_cli.engine.client import Docker, docker_errors
-from weave_cli.engine.facts import MAC_OPTION, STOPPED_STATUSES, Facts, read_networks
+from weave_cli.engine.facts import MAC_OPTION, SHORT_ID_LENGTH, STOPPED_STATUSES, Facts, read_networks
 from weave_cli.engine.lookup import inspect_container, inspect_listed, list_container_rows, list_network_rows
+from weave_cli.engine.network_references import is_created_on, is_pinned_to_removed
 from weave_cli.engine.sdk import send_request
 
 _DRIVERS: Final = "|".join(ALL_DRIVERS)
@@ -40,7 +41,6 @@ _DRIVERS: Final = "|".join(ALL_DRIVERS)
 _SOCKETS: Final = rf"(({MESH_DRIVER}|{GLOBAL_DRIVER})\.sock|[0-9a-f]{{64}}/{re.escape(SWARM_SOCKET)})"
 _CALL: Final = r"\b(NetworkDriver|IpamDriver)\.\w+: "
 _NO_ADDRESS: Final = r"(no address\b[^:]*: )?"
-_ID: Final = re.compile("[0-9a-f]{1,64}")
 #: API versions from which `--mac-address` is an endpoint setting, and from which inspect no longer shows it.
 _MAC_IN_ENDPOINT_SINCE: Final = "1.44"
 _MAC_HIDDEN_SINCE: Final = "1.52"
@@ -247,8 +247,7 @@ def list_disconnected(client: Docker, network: str) -> Iterator[DisconnectedCont
         entry = read_networks(row).get(network)
         if entry is None:
             continue
-        mode = (row.get("HostConfig") or {}).get("NetworkMode") or ""
-        is_lost = _needs_network_id(client) and _is_missing_network_id(mode, network_names)
+        is_lost = _needs_network_id(client) and is_pinned_to_removed(row, network_names)
         # One that never ran has no network ID yet, and joins the network of that name when it starts.
         is_disconnected = bool(entry.get("NetworkID")) and entry["NetworkID"] not in network_names
         details = inspect_listed(client, row["Id"]) if is_lost or is_disconnected else None
@@ -266,23 +265,14 @@ def _needs_network_id(client: Docker) -> bool:
     return not is_older(client.api_version, _MAC_IN_ENDPOINT_SINCE)
 
 
-def _is_missing_network_id(mode: str, network_names: Mapping[str, str]) -> bool:
-    """Whether a container's network mode is the ID or ID prefix of a network that no longer exists."""
-    return (
-        _ID.fullmatch(mode) is not None
-        and mode not in network_names.values()
-        and not any(network_id.startswith(mode) for network_id in network_names)
-    )
-
-
 def _read_endpoint(client: Docker, details: Facts, network: str) -> Mapping[str, Any]:
     """Return the endpoint's configured settings, without the values that Docker assigned."""
     endpoint: Mapping[str, Any] = details["NetworkSettings"]["Networks"][network]
     kept = {key: endpoint[key] for key in _PERSISTENT_SETTINGS if endpoint.get(key)}
     options = dict(endpoint.get("DriverOpts") or {})
-    if details["HostConfig"]["NetworkMode"] == network and (mac := _read_mac(client, details)):
+    if is_created_on(details, network) and (mac := _read_mac(client, details)):
         options[MAC_OPTION] = mac
-    aliases = [alias for alias in endpoint.get("Aliases") or () if not details["Id"].startswith(alias)]
+    aliases = [alias for alias in endpoint.get("Aliases") or () if alias != details["Id"][:SHORT_ID_LENGTH]]
     return {**kept, "DriverOpts": options, "Aliases": aliases}
 
 

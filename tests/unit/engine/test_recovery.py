@@ -203,3 +203,19 @@ def test_a_container_that_docker_cannot_inspect_hides_no_others(api: FakeDockerA
     api.statuses["/containers/damaged/json"] = 500
     with closing(open_docker(api.settings())) as client:
         assert [container.name for container in list_failed_dependents(client)] == ["db"]
+
+
+@pytest.mark.parametrize("others", [{"db": {"NetworkID": "e" * 64}}, {"db": {"NetworkID": ""}}, {}])
+def test_names_that_look_like_ids_remain_names(api: FakeDockerApi, others: dict[str, Any]) -> None:
+    details = add_stopped(api, "1.51", "db", {**REMOVED, "Aliases": ["cc", "c" * 12]})
+    details["NetworkSettings"]["Networks"] |= others
+    (container,) = disconnected(api)
+    assert not container.is_lost
+    assert (container.endpoint["Aliases"], container.endpoint["DriverOpts"]) == (["cc"], {})
+
+
+def test_network_that_is_also_listed_by_its_short_id_is_the_containers_first(api: FakeDockerApi) -> None:
+    add_stopped(api, "1.51", "a" * 12, REMOVED)["NetworkSettings"]["Networks"]["a" * 12] = REMOVED
+    (container,) = disconnected(api)
+    assert container.is_lost
+    assert MAC_OPTION in container.endpoint["DriverOpts"]

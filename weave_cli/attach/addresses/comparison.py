@@ -61,7 +61,10 @@ def _merge(
     container_id: str, container: Container, before: Set[ContainerAddress]
 ) -> Iterator[ContainerAddress]:
     """Yield the addresses to record. Docker forgets those of a stopped container, so they carry over."""
-    for network, cidr, is_configured, seen_mac in container.assignments:
+    # A container can list a network twice, by name and by ID. The store takes one address for each network.
+    with_address_last = sorted(container.assignments, key=lambda assignment: assignment.cidr is not None)
+    by_network = {assignment.network: assignment for assignment in with_address_last}
+    for network, cidr, is_configured, seen_mac in by_network.values():
         if cidr is not None:
             mac = seen_mac or next((last.mac for last in before if last.cidr == cidr), "")
             yield ContainerAddress(container_id, network, cidr.address, cidr.prefix_len, is_configured, mac)
