@@ -31,8 +31,15 @@ from weave_cli.base.names import (
 )
 from weave_cli.base.settings import is_older
 from weave_cli.engine.client import Docker, docker_errors
-from weave_cli.engine.facts import MAC_OPTION, SHORT_ID_LENGTH, STOPPED_STATUSES, Facts, read_networks
-from weave_cli.engine.lookup import inspect_container, inspect_listed, list_container_rows, list_network_rows
+from weave_cli.engine.facts import (
+    MAC_OPTION,
+    SHORT_ID_LENGTH,
+    STOPPED_STATUSES,
+    Facts,
+    read_endpoints,
+    read_networks,
+)
+from weave_cli.engine.lookup import inspect_container, inspect_rows, list_container_rows, list_network_rows
 from weave_cli.engine.network_references import is_created_on, is_pinned_to_removed
 from weave_cli.engine.sdk import send_request
 
@@ -122,22 +129,19 @@ def list_failed(client: Docker, network_ids: Collection[str]) -> Iterator[Failed
     # The ID is empty until a container has started successfully on the network it was connected to.
     wanted = {*network_ids, ""}
     rows = list_container_rows(client, all=True, filters={"status": ["exited"]})
-    for row in rows:
-        entries = read_networks(row).values()
-        if wanted.isdisjoint(entry.get("NetworkID") or "" for entry in entries):
-            continue
-        details = inspect_listed(client, row["Id"])
-        if details is not None and failed_without_plugin(details):
+    on_networks = (row for row in rows if any(entry.network_id in wanted for entry in read_endpoints(row)))
+    for details in inspect_rows(client, on_networks).details:
+        if failed_without_plugin(details):
             yield _to_failed(details)
 
 
 def list_failed_dependents(client: Docker) -> Iterator[FailedContainer]:
     """Yield the containers that failed to start because one that they need was down."""
-    for row in list_container_rows(client, all=True, filters={"status": ["exited"]}):
-        if (row.get("Status") or "").startswith("Exited (0)"):  # a failed start sets another exit status
-            continue
-        details = inspect_listed(client, row["Id"])
-        if details is not None and _has_error(details, _NEEDED_STOPPED):
+    rows = list_container_rows(client, all=True, filters={"status": ["exited"]})
+    # A failed start sets another exit status.
+    candidates = (row for row in rows if not (row.get("Status") or "").startswith("Exited (0)"))
+    for details in inspect_rows(client, candidates).details:
+        if _has_error(details, _NEEDED_STOPPED):
             yield _to_failed(details)
 
 
@@ -243,6 +247,7 @@ def list_disconnected(client: Docker, network: str) -> Iterator[DisconnectedCont
     """Yield the containers whose network of that name is gone."""
     network_names = {row["Id"]: row["Name"] for row in list_network_rows(client)}
     rows = list_container_rows(client, all=True, filters={"status": STOPPED_STATUSES})
+    lost: dict[str, bool] = {}
     for row in rows:
         entry = read_networks(row).get(network)
         if entry is None:
@@ -250,14 +255,15 @@ def list_disconnected(client: Docker, network: str) -> Iterator[DisconnectedCont
         is_lost = _needs_network_id(client) and is_pinned_to_removed(row, network_names)
         # One that never ran has no network ID yet, and joins the network of that name when it starts.
         is_disconnected = bool(entry.get("NetworkID")) and entry["NetworkID"] not in network_names
-        details = inspect_listed(client, row["Id"]) if is_lost or is_disconnected else None
-        if details is not None:
-            yield DisconnectedContainer(
-                id=details["Id"],
-                name=details["Name"].removeprefix("/"),
-                endpoint=_read_endpoint(client, details, network),
-                is_lost=is_lost,
-            )
+        if is_lost or is_disconnected:
+            lost[row["Id"]] = is_lost
+    for details in inspect_rows(client, (row for row in rows if row["Id"] in lost)).details:
+        yield DisconnectedContainer(
+            id=details["Id"],
+            name=details["Name"].removeprefix("/"),
+            endpoint=_read_endpoint(client, details, network),
+            is_lost=lost[details["Id"]],
+        )
 
 
 def _needs_network_id(client: Docker) -> bool:
