@@ -36,8 +36,8 @@ def test_launch_warns_if_the_hosts_iptables_cannot_save_the_rules(spare_host, la
         assert "iptables-save 1.8.7 omits the ports" in output
         assert "firewall.save" in laptop.sh(f"{remote} doctor -o json", timeout=240).stdout
 
-        assert "iptables-save | grep -v WEAVE" in output
-        server.run("iptables-save | grep -v WEAVE | unshare --net iptables-restore")
+        assert "iptables-save | grep -av WEAVE" in output
+        server.run("iptables-save | grep -av WEAVE | unshare --net iptables-restore")
 
         # `env` bypasses the fork server, which has seen the newer iptables.
         assert "iptables-save" not in server.run("env weave relaunch 2>&1", timeout=300)

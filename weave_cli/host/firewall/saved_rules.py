@@ -22,7 +22,7 @@ CONSEQUENCE: Final = (
 )
 REMEDY: Final = (
     "Install weave on this host, run 'weave relaunch' there, and reboot."
-    " Until then, save without weave's rules: iptables-save | grep -v WEAVE"
+    " Until then, save without weave's rules: iptables-save | grep -av WEAVE"
 )
 
 _FIRST_NATIVE: Final = (1, 8, 8)
