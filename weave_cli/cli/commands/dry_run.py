@@ -21,7 +21,7 @@ from weave_cli.host.firewall.iptables import plan_chains, read_exposures
 from weave_cli.host.netlink.netns import is_in_our_namespace
 from weave_cli.net.addresses import AddressSpec, Cidr, format_address, list_unused
 from weave_cli.router_api.report.dns import list_live_names
-from weave_cli.router_api.report.ipam import list_owners
+from weave_cli.router_api.report.ipam import check_unambiguous, list_owners
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.sync import RouterClient
 
@@ -84,6 +84,9 @@ def _find_owned(report: Report, peer: str) -> tuple[int, str]:
     own = report["Router"]["Name"]
     owners = list_owners(report["IPAM"], own) if "IPAM" in report else []
     matches = [owner for owner in owners if peer in (owner.nickname, owner.name) and owner.name != own]
+    silent = {host["Name"] for host in report["Router"].get("SilentPeers", ())}
+    absent = [match.name for match in matches if not match.is_reachable or match.name in silent]
+    check_unambiguous(peer, absent)
     owner = min(matches, key=lambda match: match.is_reachable, default=None)
     if owner is None:
         return 0, ""

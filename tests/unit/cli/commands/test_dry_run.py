@@ -50,6 +50,15 @@ def test_rmpeer_refuses_reachable_peers(peer: str, settings: Settings) -> None:
         list(plan_takeover(settings, [peer], print))
 
 
+def test_rmpeer_refuses_an_ambiguous_nickname(api: CannedRouterApi, settings: Settings) -> None:
+    report = _report()
+    (report["IPAM"]["Entries"] or [])[-1]["Peer"] = name_of(8)
+    api.answers["GET /report"] = (200, json.dumps(report))
+    with pytest.raises(RouterError, match="several unreachable hosts are named host9"):
+        list(plan_takeover(settings, ["host9"], print))
+    assert len(list(plan_takeover(settings, [name_of(8)], print))) == 1
+
+
 def test_rmpeer_refuses_a_peer_that_only_has_another_password(
     api: CannedRouterApi, settings: Settings
 ) -> None:
