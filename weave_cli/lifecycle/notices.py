@@ -9,6 +9,7 @@ from typing import Final
 from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError
+from weave_cli.base.plan import PlannedAction
 from weave_cli.base.reporter import Reporter
 from weave_cli.deploy import flags
 from weave_cli.deploy.config_values import collect_values, expand_values, format_values, list_changed
@@ -35,11 +36,19 @@ _POLL_S: Final = 0.2
 
 def report_changes(plan: Plan, reporter: Reporter) -> None:
     actions = [action for action in plan.list_actions() if action.kind != "image"]
-    for action in actions:
+    for action in _merge_daemons(actions):
         if (action.act, action.kind) not in _SELF_REPORTING:
             reporter.notice(f"{action._replace(act=_PAST_TENSE.get(action.act, action.act.capitalize()))}.")
     if len(actions) == len(plan.options):
         reporter.notice("Nothing to restart: all daemons are up to date.", NoticeCode.NOTHING_TO_DO)
+
+
+def _merge_daemons(actions: Sequence[PlannedAction]) -> list[PlannedAction]:
+    """Name an option only once if several daemons have it."""
+    daemons: dict[PlannedAction, list[str]] = {}
+    for action in actions:
+        daemons.setdefault(action._replace(of=""), []).append(action.of)
+    return [action._replace(of=" and ".join(filter(None, names))) for action, names in daemons.items()]
 
 
 def warn_about_losses(session: Session, old: HostConfig) -> None:
