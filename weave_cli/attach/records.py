@@ -25,7 +25,7 @@ from weave_cli.base.names import (
 from weave_cli.deploy.plugin_sockets import is_plugin_listening, is_swarm_plugin_listening
 from weave_cli.deploy.proxy_beacon import find_proxy
 from weave_cli.engine.facts import SHORT_ID_LENGTH, NetworkEndpoint, RunningContainer
-from weave_cli.engine.lookup import inspect_rows, list_network_rows
+from weave_cli.engine.lookup import list_network_rows, refresh_running
 from weave_cli.host.devices.container_links import read_peer_addresses
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.net.addresses import Cidr, is_address6, parse_any_address
@@ -268,8 +268,8 @@ def publish_record(
             if record.health is Health.NONE:
                 return
             # A daemon may have put a newer health just before, or missed it for lack of the interface.
-            current = next(iter(inspect_rows(client, [{"Id": container.id}]).running), None)
-            if current is None or _list_health(current) == _list_health(container):
+            current = refresh_running(client, container)
+            if _list_health(current) == _list_health(container):
                 return
             container = current
         if is_detached:

@@ -160,6 +160,12 @@ def get_running(docker: Docker | Settings, name_or_id: str) -> RunningContainer:
     return require_running(inspect_container(docker, name_or_id), name_or_id)
 
 
+def refresh_running(docker: Docker | Settings, container: RunningContainer) -> RunningContainer:
+    """Like `get_running`, but return the container as it was if it is busy. For callers that hold a lock."""
+    inspected = inspect_rows(docker, [{"Id": container.id, "Names": [f"/{container.name}"]}])
+    return container if inspected.busy else require_running(next(iter(inspected.details), None), container.id)
+
+
 def list_running(docker: Docker | Settings) -> list[RunningContainer]:
     """Return the running containers that are neither busy nor damaged, newest first."""
     return inspect_rows(docker, list_container_rows(docker)).running

@@ -3,6 +3,8 @@
 import threading
 import time
 
+from tests.fakes.docker_engine import FakeEngine
+from weave_cli.engine import lookup
 from weave_cli.engine.inspections import inspect_each
 
 
@@ -18,8 +20,7 @@ def test_reads_share_the_request_for_a_busy_container():
     for _ in range(3):
         assert inspect_each(inspect, ["a", "b"], lambda: None, 0) == {}
     unlocked.set()
-    while len(results := inspect_each(lambda key: {"Id": key}, ["a", "b"], lambda: None, 60)) < 2:
-        pass
+    results = inspect_each(lambda key: {"Id": key}, ["a", "b"], lambda: time.sleep(5), 60)
     assert results == {"a": {"Id": "a"}, "b": {"Id": "b"}}
     assert sorted(requests) == ["a", "b"]
 
@@ -30,3 +31,11 @@ def test_no_container_is_busy_if_the_whole_engine_is_slow():
         return {"Id": key}
 
     assert list(inspect_each(inspect, ["a", "b"], lambda: time.sleep(0.5), 0)) == ["a", "b"]
+
+
+def test_a_refresh_returns_a_busy_container_as_it_was():
+    engine = FakeEngine()
+    engine.add_container("web").pid = 7
+    container = lookup.get_running(engine.client, "web")
+    with engine.locked("web"):
+        assert lookup.refresh_running(engine.client, container) is container
