@@ -209,8 +209,9 @@ def _is_held_by_dead_container(error: RequestRefusedError, settings: Settings) -
     is_outside = error.reason is Reason.ADDRESS_IN_USE_OUTSIDE_RANGE
     if not (is_outside or error.reason is Reason.ADDRESS_IN_USE) or not CONTAINER_ID.fullmatch(error.owner):
         return False
-    holder = lookup.find_our_container(settings, error.owner)
-    return holder is None or (is_outside and holder.status in ("exited", "dead"))
+    # An inspection would wait while the holder is busy.
+    rows = lookup.list_container_rows(settings, all=True, filters={"id": error.owner})
+    return not rows or (is_outside and rows[0]["State"] in ("exited", "dead"))
 
 
 def with_ipv6(api: RouterClient, cidrs: Sequence[Cidr]) -> list[Cidr]:

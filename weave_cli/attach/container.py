@@ -138,7 +138,7 @@ def _attach(
         dual_stack = with_ipv6(api, cidrs)
         with host_lock(reporter) as has_waited, uninterruptible():
             # The container may have been restarted while we waited for addresses.
-            current = lookup.get_running(client, container.id)
+            current = lookup.refresh_running(client, container)
             if current.pid != container.pid:
                 raise HostError(
                     f"Container {name} died",
