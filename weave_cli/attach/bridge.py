@@ -7,17 +7,24 @@ from contextlib import suppress
 
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import HostError
+from weave_cli.base.names import BRIDGE, VXLAN_DEVICE
 from weave_cli.base.plan import PlannedAction, removal, removals
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
+from weave_cli.engine.attachments import list_driver_networks
+from weave_cli.engine.client import Docker
+from weave_cli.engine.docker_network import DockerNetwork
+from weave_cli.engine.gateway_settings import NAME_OPTION
 from weave_cli.host import network
-from weave_cli.host.devices.bridge import read_bridge
+from weave_cli.host.devices.bridge import read_bridge, read_exposed, remove_exposed
+from weave_cli.host.devices.port_mtus import MTU_ALIAS
 from weave_cli.host.firewall import firewalld, saved_rules
 from weave_cli.host.firewall.facts import Exposure, FirewallFacts
 from weave_cli.host.firewall.iptables import list_our_chains
 from weave_cli.host.firewall.nftables import has_foreign_filter
 from weave_cli.host.firewall.probe_results import BridgeProbe
 from weave_cli.host.firewall.probes import probe_bridge
+from weave_cli.host.netlink.links import Link
 from weave_cli.host.system import network_managers, run_directory
 from weave_cli.net.addresses import Cidr
 
@@ -65,18 +72,51 @@ def warn_about_ipv6_filter(reporter: Reporter) -> None:
         )
 
 
-def tear_down(reporter: Reporter) -> None:
+def has_foreign_bridge(client: Docker) -> bool:
+    """Whether the bridge `weave` belongs to a Docker network of the user, or was never used by weave."""
+    bridge = read_bridge()
+    if bridge is None:
+        return False
+    # A killed launch can leave a bridge without an alias, but that one is still down.
+    return _find_network_on_bridge(client) is not None or (bridge.is_up and not _was_used(bridge))
+
+
+def _find_network_on_bridge(client: Docker) -> DockerNetwork | None:
+    """Docker's default network does not count: for `dockerd --bridge=weave`, weave creates the bridge."""
+    networks = (
+        row for row in list_driver_networks(client) if row.driver == "bridge" and row.name != "bridge"
+    )
+    return next((row for row in networks if row.options.get(NAME_OPTION) == BRIDGE), None)
+
+
+def _was_used(bridge: Link) -> bool:
+    """Early releases set no alias, but their VXLAN device or their rules came with the bridge."""
+    has_alias = bridge.alias.startswith(MTU_ALIAS)
+    return has_alias or VXLAN_DEVICE in network.list_our_devices() or bool(list_our_chains())
+
+
+def _remove_exposures(client: Docker) -> None:
+    """Remove the addresses of `weave expose` from a bridge that stays: other hosts will allocate them."""
+    bridge = read_bridge()
+    if bridge and (owner := _find_network_on_bridge(client)) and _was_used(bridge):
+        for cidr in read_exposed() or ():
+            if str(cidr.network) != owner.subnet:
+                remove_exposed(cidr)
+
+
+def tear_down(client: Docker, reporter: Reporter) -> None:
     """Remove bridges, interfaces and firewall rules, and their configuration in other programs."""
-    network.tear_down()
+    _remove_exposures(client)
+    network.tear_down(keeps_bridge=has_foreign_bridge(client))
     run_directory.remove_files()
     _warn_on_failure(firewalld.release_bridges, reporter, NoticeCode.FIREWALL)
     _warn_on_failure(network_managers.remove_files, reporter, NoticeCode.NOTE)
 
 
-def list_bridge_removals() -> Iterator[PlannedAction]:
+def list_bridge_removals(client: Docker) -> Iterator[PlannedAction]:
     """What `tear_down` removes."""
     yield from removals("chain", list_our_chains)
-    yield from removals("device", network.list_our_devices)
+    yield from removals("device", lambda: network.list_our_devices(keeps_bridge=has_foreign_bridge(client)))
     for zone, name in firewalld.list_bindings():
         yield removal("interface", name, f"from firewalld's zone {zone}")
     yield from removals("file", network_managers.list_files)

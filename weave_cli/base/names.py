@@ -154,6 +154,8 @@ EXPOSE_OWNER: Final = "weave:expose"
 EXTERN_OWNER: Final = "weave:extern"
 ANONYMOUS_OWNER: Final = "_"
 
+#: The pairs of the plugin, the firewall's probes, `weave attach` and `weave attach-bridge`.
+_OUR_VETH: Final = re.compile(r"vethw[lg][0-9a-f]+|vethwlt\d+[a-z]|vethwep[lg]\d+|vethweb[lg].+")
 _NETWORK_BRIDGE = re.compile(r"br-([0-9a-f]{12})")
 _GROUP = re.compile(r"[0-9a-fA-F]{1,2}", re.ASCII)
 _FULL_NAME: Final = re.compile("(?:[0-9a-f]{2}:){5}[0-9a-f]{2}")
@@ -167,6 +169,11 @@ def host_link(endpoint_id: str) -> str:
 def guest_link(endpoint_id: str) -> str:
     """Name of the end of an endpoint's veth pair that Docker moves into the container."""
     return f"vethwg{endpoint_id[:_ENDPOINT_DIGITS]}"
+
+
+def is_our_veth(name: str) -> bool:
+    """Whether weave generates this name. A prefix would also match a user's `vethwlan` or `vethweb0`."""
+    return _OUR_VETH.fullmatch(name) is not None
 
 
 def image_name() -> str:

@@ -34,7 +34,7 @@ from weave_cli.base.secret_files import (
     read_secret_file,
 )
 from weave_cli.base.settings import RESTARTED, Settings, is_older
-from weave_cli.deploy import flags
+from weave_cli.deploy import flags, services
 from weave_cli.deploy.config_values import DOCKER_ARGS, NAMES, Section, Values, are_valid, find_type
 from weave_cli.deploy.container_copies import ContainerCopy, copy_container, read_copied_password
 from weave_cli.deploy.extra_options import format_extra_options
@@ -49,7 +49,6 @@ from weave_cli.deploy.state_files import find_state_directory
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
 from weave_cli.engine.managed_spec import ManagedPlugin
-from weave_cli.host.system import systemd
 
 _FIRST_WITH_CONFIG: Final = "0.4"
 #: Arguments and variables of daemons that a launch takes under another name.
@@ -225,7 +224,7 @@ def _find_extra_options(client: Docker, component: Component, copy: ContainerCop
 
 def _read_units(stored: HostConfig) -> Iterator[_Launched]:
     for component, unit in UNITS.items():
-        text = systemd.read_unit(unit)
+        text = services.read_unit(unit)
         if text is None or (component in stored.daemons and text.startswith(UNIT_HEADER)):
             continue
         values, peers = parse_command(component, command := read_command(text))

@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from weave_cli.base.errors import RouterError, StoreError
-from weave_cli.base.names import LABEL, MESH_DRIVER, MULTICAST_OPTION, OPTIONS_LABEL, PASSWORD_FILE
+from weave_cli.base.names import MULTICAST_OPTION, OPTIONS_LABEL, PASSWORD_FILE
 from weave_cli.base.settings import Settings
 from weave_cli.deploy import flags, own_containers, services
 from weave_cli.deploy.config_values import Values, expand_values
@@ -163,7 +163,7 @@ def read_default_networks(
     networks = {}
     for row in list_driver_networks(client):
         spec = NetworkSpec(row.subnet, row.subnet6, MULTICAST_OPTION in row.options)
-        if row.driver != MESH_DRIVER or LABEL not in row.labels or spec == except_spec:
+        if not row.is_our_default or spec == except_spec:
             continue
         if network := find_our_network(client, row.id):
             networks[row.name] = DefaultNetwork(

@@ -177,13 +177,18 @@ def remove_unused_volume(client: Docker, name: str) -> None:
 
 def has_volume(client: Docker, name: str) -> bool:
     """Return whether the volume exists."""
-    return find_volume(client, name) is not None
+    return inspect_volume(client, name) is not None
 
 
 def find_volume(client: Docker, name: str) -> str | None:
     """Return the volume's path on the host; None if it does not exist."""
+    volume = inspect_volume(client, name)
+    return None if volume is None else str(volume["Mountpoint"])
+
+
+def inspect_volume(client: Docker, name: str) -> dict[str, Any] | None:
     with docker_errors(f"inspect volume {name}"), suppress(NotFound):
-        return str(client.api.inspect_volume(name)["Mountpoint"])
+        return dict(client.api.inspect_volume(name))
     return None
 
 

@@ -16,11 +16,12 @@ from pathlib import Path
 from socketserver import ThreadingUnixStreamServer
 from typing import Final
 
-from weave_cli.base.atomic_files import replace_file
+from weave_cli.base.directories import make_directory
 from weave_cli.base.host_files import on_host
 from weave_cli.base.names import ABSENCE_FILE, PLUGIN_DRIVERS, PLUGIN_SOCKET_DIRECTORY
 from weave_cli.base.reporter import Reporter
 from weave_cli.deploy.plugin_sockets import DIRECTORY, has_listener
+from weave_cli.host.system.own_files import write_public_file
 
 _SPEC_DIRECTORY: Final = Path("/etc/docker/plugins")
 
@@ -32,11 +33,10 @@ def install_failfast_spec(reporter: Reporter) -> None:
     """
     directory = on_host(_SPEC_DIRECTORY)
     try:
-        directory.mkdir(parents=True, exist_ok=True)
         for driver in PLUGIN_DRIVERS:
             path = directory / f"{driver}.json"
             if not path.exists():
-                replace_file(path, _format_spec(driver).encode(), mode=0o644)
+                write_public_file(path, _format_spec(driver))
     except OSError as error:
         reporter.notice(
             f"WARNING: cannot write to {directory}: {error.strerror}. Do not leave the plugin"
@@ -58,7 +58,9 @@ def remove_failfast_spec() -> None:
 def list_failfast_specs() -> list[Path]:
     """Return the spec files that weave wrote."""
     paths = [on_host(_SPEC_DIRECTORY) / f"{driver}.json" for driver in PLUGIN_DRIVERS]
-    return [path for path in paths if path.is_file() and path.read_text() == _format_spec(path.stem)]
+    return [
+        path for path in paths if path.is_file() and path.read_bytes() == _format_spec(path.stem).encode()
+    ]
 
 
 def _format_spec(driver: str) -> str:
@@ -82,7 +84,7 @@ _RESPONSES: Final = {
 @contextmanager
 def serve_fallback(*, directory: Path = DIRECTORY) -> Iterator[None]:
     """Respond in place of a stopped plugin, so that Docker can delete networks and endpoints."""
-    directory.mkdir(parents=True, exist_ok=True)
+    make_directory(directory, mode=0o755)
     with ExitStack() as stack:
         for driver in PLUGIN_DRIVERS:
             path = directory / f"{driver}.sock"

@@ -37,7 +37,7 @@ def exists(client: Docker) -> bool:
 def is_legacy(client: Docker) -> bool:
     """Whether there is a job of 0.5.0, which stored no record of its change."""
     container = _find_container(client)
-    command = container.command if container else read_command(systemd.read_unit(RECOVERY_UNIT) or "")
+    command = container.command if container else read_command(services.read_unit(RECOVERY_UNIT) or "")
     return bool(command) and _HAS_RECORD not in command
 
 
@@ -45,6 +45,7 @@ def start(client: Docker, settings: Settings, *, as_service: bool) -> None:
     if is_legacy(client):
         remove(client)
     if as_service:
+        services.check_name(RECOVERY_UNIT)
         systemd.write_units(
             {RECOVERY_UNIT: make_recovery_unit((_MODULE, _HAS_RECORD), settings.docker_socket)}
         )
@@ -79,7 +80,7 @@ def remove(client: Docker) -> None:
 
 
 def _has_unit() -> bool:
-    return systemd.read_unit(RECOVERY_UNIT) is not None
+    return services.read_unit(RECOVERY_UNIT) is not None
 
 
 def _find_container(client: Docker) -> OurContainer | None:

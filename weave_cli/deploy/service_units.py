@@ -57,6 +57,13 @@ _GIVEN: Final = "# Given: "
 #: Units without this line are older than the stored configuration, so do not change it.
 UNIT_HEADER: Final = "# Written by `weave install-service`. To change options, run `weave relaunch`."
 _HEAD: Final = f"{UNIT_HEADER}\n[Unit]"
+#: Every release has written the first. The others identify a unit that has no comments.
+_SIGNATURES: Final = (
+    "# Written by `weave install-service`.",
+    '"-m" "weave_cli.',
+    f"--state-dir={SERVICE_STATE}",
+    "Description=Sockets on which Docker calls the network plugin of weave",
+)
 
 #: Directories below /run into which /etc/resolv.conf may link, and that of Avahi's socket.
 _RESOLVERS: Final = (
@@ -237,6 +244,11 @@ def _format_command(command: Iterable[str]) -> str:
 def _quote(argument: str) -> str:
     """Quote an argument for systemd, and escape its % specifiers."""
     return '"' + argument.replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%") + '"'
+
+
+def is_our_unit(unit: str) -> bool:
+    """Whether weave wrote this unit, which may have been edited since."""
+    return any(signature in unit for signature in _SIGNATURES)
 
 
 def read_command(unit: str) -> tuple[str, ...]:

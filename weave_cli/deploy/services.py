@@ -6,7 +6,7 @@ A service is described as an `OurContainer` whose ID is the name of the unit, so
 from __future__ import annotations
 
 import shutil
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -21,11 +21,13 @@ from weave_cli.base.settings import host_root
 from weave_cli.deploy.service_units import (
     DROP_IN,
     PLUGIN_UNIT,
+    RECOVERY_UNIT,
     ROUTER_UNIT,
     SERVICE_PASSWORD,
     SERVICE_SENTINEL,
     SERVICE_STATE,
     SOCKET_UNIT,
+    is_our_unit,
     read_command,
 )
 from weave_cli.engine.facts import OurContainer
@@ -38,9 +40,32 @@ _ALL_UNITS: Final = (DROP_IN, SOCKET_UNIT, PLUGIN_UNIT, ROUTER_UNIT)
 _STATES: Final = {"active": "running", "reloading": "running", "activating": "restarting"}
 
 
+def read_unit(name: str) -> str | None:
+    """Return the text of a unit; None if it is missing or is the user's."""
+    text = systemd.read_unit(name)
+    return text if text is not None and is_our_unit(text) else None
+
+
+def list_foreign_files(names: Iterable[str] = (*_ALL_UNITS, RECOVERY_UNIT)) -> list[str]:
+    """Return the paths of the user's units with these names."""
+    existing = (name for name in names if systemd.read_unit(name) is not None)
+    return [str(systemd.UNITS / name) for name in existing if read_unit(name) is None]
+
+
+def check_name(unit: str) -> None:
+    """Raise HostError if this service, or a unit that comes with it, would overwrite the user's."""
+    companions = {ROUTER_UNIT: [DROP_IN], PLUGIN_UNIT: [DROP_IN, SOCKET_UNIT]}
+    if paths := list_foreign_files([unit, *companions.get(unit, [])]):
+        raise HostError(
+            f"cannot install {unit}: weave did not write {', '.join(paths)}",
+            hint="Rename or remove your file. If it is a service, first disable it with 'systemctl disable'.",
+            code=Code.NAME_TAKEN,
+        )
+
+
 def are_installed() -> bool:
     """Return whether `weave install-service` was run on this host."""
-    return systemd.read_unit(ROUTER_UNIT) is not None
+    return read_unit(ROUTER_UNIT) is not None
 
 
 def find_service(name: str) -> OurContainer | None:
@@ -49,7 +74,7 @@ def find_service(name: str) -> OurContainer | None:
     Raises HostError in a helper container, which cannot reach systemd.
     """
     unit = _choose_unit(name)
-    if unit is None or (text := systemd.read_unit(unit)) is None:
+    if unit is None or (text := read_unit(unit)) is None:
         return None
     check_not_in_container()
     properties = systemd.read_properties(unit, "ActiveState", "UnitFileState", "NRestarts")
@@ -91,11 +116,11 @@ def stop(unit: str) -> None:
 
 def uninstall() -> None:
     """Stop the services, and remove units and state; raises HostError for files that cannot be removed."""
-    if are_installed():
+    if units := list_units():
         check_not_in_container()
         stop(PLUGIN_UNIT)
         stop(ROUTER_UNIT)
-        systemd.remove_units(*_ALL_UNITS)
+        systemd.remove_units(*units)
         systemd.control("daemon-reload")
     try:
         shutil.rmtree(on_host(SERVICE_STATE))
@@ -109,19 +134,19 @@ def uninstall() -> None:
 
 
 def list_units() -> list[str]:
-    return [name for name in _ALL_UNITS if systemd.read_unit(name) is not None]
+    return [name for name in _ALL_UNITS if read_unit(name) is not None]
 
 
 def read_units() -> dict[str, str]:
-    return {name: text for name in _ALL_UNITS if (text := systemd.read_unit(name)) is not None}
+    return {name: text for name in _ALL_UNITS if (text := read_unit(name)) is not None}
 
 
 def restore_units(units: Mapping[str, str], password: bytes | None) -> None:
     """Go back to the results of `read_units` and `read_password`. The router keeps its last peers."""
     save_password(password)
-    on_host(SERVICE_SENTINEL).touch()
+    on_host(SERVICE_SENTINEL).touch(mode=0o600)
     systemd.write_units(units)
-    systemd.remove_units(*(name for name in _ALL_UNITS if name not in units))
+    systemd.remove_units(*(name for name in list_units() if name not in units))
     systemd.control("daemon-reload")
 
 

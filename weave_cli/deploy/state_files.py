@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.base.atomic_files import sync_path
+from weave_cli.base.directories import make_directory
 from weave_cli.base.errors import StoreError
 from weave_cli.base.host_files import on_host, real_host_path
 from weave_cli.base.interrupts import undone_by
@@ -20,15 +21,14 @@ from weave_cli.base.names import PLUGIN_CONTAINER, PLUGIN_STATE
 from weave_cli.base.password_file import split_passwords
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
-from weave_cli.deploy import own_containers, services
+from weave_cli.deploy import own_containers, services, volumes
 from weave_cli.deploy.host_config import config_path, read_config
 from weave_cli.deploy.managed_plugin import find_ours
-from weave_cli.deploy.service_units import SERVICE_PASSWORD, SERVICE_SENTINEL, SERVICE_STATE
+from weave_cli.deploy.service_units import SERVICE_STATE
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
 from weave_cli.engine.managed_spec import SWARM_JOURNAL
 
-_SERVICE_ONLY_FILES: Final = (Path(SERVICE_PASSWORD).name, Path(SERVICE_SENTINEL).name)
 #: Suffixes of the copy's directory while it is written or deleted, and while the volume is incomplete.
 _PARTIAL: Final = ".partial"
 _RESTORING: Final = ".restoring"
@@ -126,9 +126,29 @@ def transfer_state(client: Docker, settings: Settings, *, to_services: bool) -> 
 
 def remove_state_volume(client: Docker, settings: Settings) -> None:
     if find_ours(client) is None:
-        own_containers.remove_volume(client, settings.state_volume)
+        erase_volume(client, settings)
     elif volume := _find_volume(client, settings):  # the managed plugin has its journal there
         clear_state(volume)
+
+
+def erase_volume(client: Docker, settings: Settings) -> None:
+    """Remove the state volume, or only weave's files if it is the user's."""
+    if volumes.is_ours(client, settings.state_volume):
+        own_containers.remove_volume(client, settings.state_volume)
+    elif directory := find_used_volume(client, settings):
+        for path in volumes.list_our_entries(directory):
+            if path.is_symlink() or not path.is_dir():
+                path.unlink()
+            elif not any(path.iterdir()):
+                path.rmdir()
+
+
+def find_used_volume(client: Docker, settings: Settings) -> Path | None:
+    """Return the state volume's directory, unless it is the user's and has no state of weave."""
+    directory = _find_volume(client, settings)
+    if directory and (volumes.is_ours(client, settings.state_volume) or volumes.has_signature(directory)):
+        return directory
+    return None
 
 
 def _take_service_state(settings: Settings) -> None:
@@ -145,7 +165,7 @@ def _write_copy(source: Path, settings: Settings) -> None:
     partial = _copy_path(settings, _PARTIAL)
     with undone_by(lambda: shutil.rmtree(partial, ignore_errors=True)):
         _discard_copy(settings)
-        config_path().mkdir(mode=0o700, exist_ok=True)
+        make_directory(config_path(), mode=0o700)
         copy_state(source, partial)
         partial.rename(_copy_path(settings))
 
@@ -171,8 +191,8 @@ def _find_volume(client: Docker, settings: Settings) -> Path | None:
 
 def copy_state(source: Path, target: Path) -> None:
     """Copy the databases of stopped daemons and sync them to disk, because the caller deletes the source."""
-    target.mkdir(mode=0o700, parents=True, exist_ok=True)
-    (target / PLUGIN_STATE).mkdir(exist_ok=True)
+    make_directory(target, mode=0o700)
+    make_directory(target / PLUGIN_STATE, mode=0o755)
     for path in _list_state(source):
         copy = target / path.relative_to(source)
         copy.unlink(missing_ok=True)
@@ -189,14 +209,6 @@ def clear_state(directory: Path, keep: Collection[str] = ()) -> None:
             path.unlink()
 
 
-def _list_state(directory: Path) -> Iterator[Path]:
-    for path in sorted((*directory.iterdir(), *directory.glob(f"{PLUGIN_STATE}/*"))):
-        if path.is_symlink():  # a compromised router could use it to read a file of the host
-            continue
-        # The managed plugin keeps running. The prefix also matches the -wal and -shm files of its journal.
-        if (
-            path.is_file()
-            and path.name not in _SERVICE_ONLY_FILES
-            and not path.name.startswith(SWARM_JOURNAL)
-        ):
-            yield path
+def _list_state(directory: Path) -> list[Path]:
+    # The managed plugin keeps running. The prefix also matches the -wal and -shm files of its journal.
+    return [path for path in volumes.list_state_files(directory) if not path.name.startswith(SWARM_JOURNAL)]

@@ -8,8 +8,7 @@ from typing import Any, Final, NamedTuple
 from weave_cli.engine.client import Docker
 from weave_cli.engine.docker_network import DockerNetwork, decode_network
 from weave_cli.engine.facts import STOPPED_STATUSES, read_endpoints, read_networks, read_row_name
-from weave_cli.engine.lookup import list_container_rows, list_network_rows, list_newest_rows
-from weave_cli.engine.networks import inspect_network
+from weave_cli.engine.lookup import inspect_network, list_container_rows, list_network_rows, list_newest_rows
 
 #: States of a container that runs, or that Docker is about to restart.
 RUNNING_STATES: Final = frozenset({"running", "paused", "restarting"})

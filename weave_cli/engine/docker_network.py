@@ -9,7 +9,7 @@ from typing import Any
 from docker.types import IPAMConfig, IPAMPool
 
 from weave_cli import __version__
-from weave_cli.base.names import ISOLATED_OPTION, LABEL
+from weave_cli.base.names import ISOLATED_OPTION, LABEL, MESH_DRIVER
 from weave_cli.net.addresses import is_ipv6
 from weave_cli.net.container_isolation import ISOLATE_CONTAINERS, isolates_containers
 from weave_cli.net.ip_ranges import find_ip_range
@@ -29,6 +29,11 @@ class DockerNetwork:
     id: str = ""
     address_driver: str = ""
     scope: str = ""
+
+    @property
+    def is_our_default(self) -> bool:
+        """Whether weave created it for --mesh-network-name. Every release has set this label."""
+        return self.driver == MESH_DRIVER and LABEL in self.labels
 
 
 def decode_network(row: Mapping[str, Any]) -> DockerNetwork:

@@ -16,13 +16,11 @@ from docker.errors import NotFound
 from weave_cli.base.names import PLUGIN_DRIVERS, SWARM_DRIVER
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker, docker_errors, ignoring_error
-from weave_cli.engine.docker_network import DockerNetwork, encode_network
-from weave_cli.engine.errors import QueryError
+from weave_cli.engine.docker_network import DockerNetwork, decode_network, encode_network
 from weave_cli.engine.facts import STOPPED_STATUSES, read_endpoints
 from weave_cli.engine.lookup import list_container_rows, list_network_rows
 
-#: Docker has no error codes for these cases, only these texts.
-_AMBIGUOUS: Final = "ambiguous"
+#: Docker has no error code for this case, only this text.
 _NOT_CONNECTED: Final = "is not connected"
 
 
@@ -49,16 +47,18 @@ class ConnectedContainer:
     name: str
 
 
-def inspect_network(client: Docker, name_or_id: str) -> dict[str, Any] | None:
-    """Like `lookup.inspect_network`, but picks the first of several networks with the same name."""
-    try:
-        return lookup.inspect_network(client, name_or_id)
-    except QueryError as error:
-        if _AMBIGUOUS not in error.reason:
-            raise
-    # Duplicates exist until the plugin removes them.
-    first = next((row["Id"] for row in list_network_rows(client) if row["Name"] == name_or_id), None)
-    return None if first is None else lookup.inspect_network(client, first)
+def list_named(client: Docker, name: str) -> list[DockerNetwork]:
+    """The networks with exactly this name; before Docker 25, there can be several.
+
+    Inspecting a name would fail for those, and would also match the start of an ID.
+    """
+    return [decode_network(row) for row in list_network_rows(client) if row["Name"] == name]
+
+
+def list_default_networks(client: Docker, name: str) -> list[WeaveNetwork]:
+    """The default networks with this name that weave has created."""
+    ours = (find_our_network(client, row.id) for row in list_named(client, name) if row.is_our_default)
+    return [network for network in ours if network is not None]
 
 
 def list_our_networks(client: Docker) -> Sequence[WeaveNetwork]:
@@ -77,13 +77,13 @@ def _list_networks(client: Docker, drivers: Collection[str]) -> Sequence[WeaveNe
     return tuple(network for network in networks if network is not None)
 
 
-def find_our_network(client: Docker, name_or_id: str) -> WeaveNetwork | None:
+def find_our_network(client: Docker, network_id: str) -> WeaveNetwork | None:
     """Return a network of weave; None if it does not exist or uses another driver."""
-    return _find_network(client, name_or_id, PLUGIN_DRIVERS)
+    return _find_network(client, network_id, PLUGIN_DRIVERS)
 
 
-def _find_network(client: Docker, name_or_id: str, drivers: Collection[str]) -> WeaveNetwork | None:
-    details = inspect_network(client, name_or_id)
+def _find_network(client: Docker, network_id: str, drivers: Collection[str]) -> WeaveNetwork | None:
+    details = lookup.inspect_network(client, network_id)
     if details is None or details["Driver"] not in drivers:
         return None
     endpoints: dict[str, dict[str, Any]] = details.get("Containers") or {}

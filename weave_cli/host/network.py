@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import logging
 import random
+import re
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
@@ -20,6 +21,7 @@ from weave_cli.base.names import (
     VXLAN6_DEVICE,
     VXLAN_DEVICE,
     format_peer_name,
+    is_our_veth,
 )
 from weave_cli.host.devices.bridge import ensure_bridge, ensure_exposed, read_bridge, remove_other_ipv6
 from weave_cli.host.devices.bridge_ports import find_bridge_mtu, find_port_mtu, find_tunnel_mtu
@@ -69,9 +71,6 @@ from weave_cli.net.overlays import VXLAN_OVERHEAD, WIREGUARD_OVERHEAD
 
 log = logging.getLogger(__name__)
 
-#: Both ends of the veth pairs of the plugin, `weave attach` and `weave attach-bridge`.
-_OUR_PREFIXES: Final = ("vethwl", "vethwg", "vethwep", "vethweb")
-
 _OUR_DEVICES: Final = (
     (BRIDGE, "bridge"),
     (VXLAN_DEVICE, "vxlan"),
@@ -81,6 +80,7 @@ _OUR_DEVICES: Final = (
 )
 
 _ISOLATED_PREFIXES: Final = (BRIDGE_PREFIX, VXLAN_PREFIX, VXLAN6_PREFIX, TAP_PREFIX, EXPOSURE_PREFIX)
+_ISOLATED_DEVICE: Final = re.compile(f"({'|'.join(_ISOLATED_PREFIXES)})[0-9a-f]{{6}}")
 
 _LINK_LOCAL: Final = Cidr6(0xFE80 << 112, 64)
 _BRIDGE_DISABLE_IPV6: Final = f"ipv6/conf/{BRIDGE}/disable_ipv6"
@@ -356,13 +356,12 @@ def _choose_mtu(wanted: int | None, underlay_mtu: int, overhead: int) -> int:
     return mtu
 
 
-def tear_down() -> list[str]:
+def tear_down(*, keeps_bridge: bool = False) -> list[str]:
     """Remove everything, including containers' veth pairs. Returns the names of the removed devices."""
     # The tunnel's rules can outlive its device. Removing them imports pyroute2, which is slow.
     may_have_tunnel = is_link_present(TUNNEL_DEVICE) or uses_custom_tables()
     tunnels = [TUNNEL_DEVICE] if may_have_tunnel and remove_tunnel() else []
-    ours = [link for link in list_links() if _is_ours(link)]
-    removed = [link.name for link in ours if remove_link(link.name)]
+    removed = [name for name in list_our_devices(keeps_bridge=keeps_bridge) if remove_link(name)]
     release_docker_ports()
     remove_rules()  # last, because they guard the devices
     with suppress(OSError):  # a kernel without IPsec has no policies
@@ -370,11 +369,12 @@ def tear_down() -> list[str]:
     return tunnels + removed
 
 
-def list_our_devices() -> list[str]:
+def list_our_devices(*, keeps_bridge: bool = False) -> list[str]:
     """Return the devices that `tear_down` would remove."""
-    return [link.name for link in list_links() if _is_ours(link)]
+    names = [link.name for link in list_links() if _is_ours(link)]
+    return [name for name in names if not (keeps_bridge and name == BRIDGE)]
 
 
 def _is_ours(link: Link) -> bool:
-    is_named = (link.name, link.kind) in _OUR_DEVICES or link.name.startswith(_ISOLATED_PREFIXES)
-    return is_named or (link.kind == "veth" and link.name.startswith(_OUR_PREFIXES))
+    is_named = (link.name, link.kind) in _OUR_DEVICES or bool(_ISOLATED_DEVICE.fullmatch(link.name))
+    return is_named or (link.kind == "veth" and is_our_veth(link.name))

@@ -11,16 +11,17 @@ from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import HostError, WeaveError
 from weave_cli.base.interrupts import FINISHED, INCOMPLETE, Interrupted, undoing, uninterruptible
 from weave_cli.base.names import DEFAULT_RANGE
-from weave_cli.deploy import flags
+from weave_cli.deploy import flags, services
 from weave_cli.deploy.host_changes import list_host_changes
 from weave_cli.deploy.host_config import list_ignored
 from weave_cli.deploy.host_state import HostState
 from weave_cli.deploy.launch_options import COMPONENTS, Component, LaunchOptions
 from weave_cli.deploy.legacy import find_config, use_stored_name
 from weave_cli.deploy.observation import find_component
+from weave_cli.deploy.service_units import UNITS
 from weave_cli.deploy.stored_limit import list_only_networks
 from weave_cli.engine.docker_retry import DockerRetry
-from weave_cli.lifecycle import goals, notices, record, recovery
+from weave_cli.lifecycle import foreign, goals, notices, record, recovery
 from weave_cli.lifecycle.checks import daemons as checks
 from weave_cli.lifecycle.checks.proxy import find_proxy_obstacle
 from weave_cli.lifecycle.executor import execute
@@ -195,12 +196,16 @@ def _check_goal(session: Session, state: HostState, goal: Goal) -> Goal:
     """Raise WeaveError if a new daemon cannot start. Returns the goal with the proxy's defaults."""
     config = goal.config
     checks.check_values(config, goal.run)
-    for name in plan_change(goal, state).created:
+    created = plan_change(goal, state).created
+    for name in created:
+        if goal.is_service(name):
+            services.check_name(UNITS[name])
         if name in goal.run:
             checks.check_name(state, name, is_service=goal.is_service(name))
             config = checks.check_daemon(
                 session.client, session.host, session.settings, session.reporter, name, config, state
             )
+    foreign.report_used(session, [name for name in created if not goal.is_service(name)])
     return replace(goal, config=config)
 
 

@@ -7,10 +7,10 @@ import os
 from weave_cli.attach.bridge import accept_bridges
 from weave_cli.base.host_files import on_host
 from weave_cli.base.reporter import Reporter
-from weave_cli.deploy import plugin_fallback
+from weave_cli.deploy import plugin_fallback, services
 from weave_cli.deploy.host_config import CONFIG_FILE
 from weave_cli.host.firewall import firewalld
-from weave_cli.host.system import network_managers, run_directory
+from weave_cli.host.system import network_managers, own_files, run_directory
 from weave_cli.host.system.discovery_directory import prepare_discovery_directory
 
 
@@ -24,6 +24,12 @@ def list_missing_files(has_plugin: bool) -> list[str]:
         *firewalld.list_incomplete_files(),
     ]
     return list(filter(_is_writable, paths))
+
+
+def list_foreign_files() -> list[str]:
+    """Return the user's files that are in the place of ours."""
+    paths = (*network_managers.FILES, run_directory.TMPFILES)
+    return [*filter(own_files.is_foreign, paths), *services.list_foreign_files()]
 
 
 def restore_files(has_plugin: bool, http_address: str, reporter: Reporter) -> None:

@@ -9,7 +9,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from weave_cli.attach.bridge import accept_bridges, list_bridge_removals, tear_down, warn_about_firewall
+from weave_cli.attach.bridge import (
+    accept_bridges,
+    has_foreign_bridge,
+    list_bridge_removals,
+    tear_down,
+    warn_about_firewall,
+)
 from weave_cli.attach.legacy import discard_names
 from weave_cli.attach.router_restore import registering_addresses
 from weave_cli.base.plan import PlannedAction
@@ -25,7 +31,7 @@ from weave_cli.host.system.run_directory import prepare_run_directory
 from weave_cli.host.system.socket_handover import serve_handover
 from weave_cli.lifecycle.checks.host import check_range, check_tun
 from weave_cli.lifecycle.checks.ports import NeededPort, check_port
-from weave_cli.lifecycle.host_setup import list_missing_files, restore_files
+from weave_cli.lifecycle.host_setup import list_foreign_files, list_missing_files, restore_files
 from weave_cli.net.addresses import Cidr
 from weave_cli.router_api.sync import RouterClient
 
@@ -41,13 +47,15 @@ class Host:
     sleep: Callable[[float], None]
 
     has_bridge: Callable[[], bool]
+    has_foreign_bridge: Callable[[Docker], bool]
     list_devices: Callable[[], Iterable[str]]
     allow_bridge_traffic: Callable[[Reporter], None]
     check_firewall: Callable[[Cidr, Reporter], None]
-    remove_network_setup: Callable[[Reporter], None]
-    list_network_setup: Callable[[], Iterable[PlannedAction]]
+    remove_network_setup: Callable[[Docker, Reporter], None]
+    list_network_setup: Callable[[Docker], Iterable[PlannedAction]]
 
     list_missing_files: Callable[[bool], Iterable[str]]
+    list_foreign_files: Callable[[], Iterable[str]]
     restore_files: Callable[[bool, str, Reporter], None]
 
     prepare_control_socket: Callable[[str], None]
@@ -78,12 +86,14 @@ LOCAL_HOST: Final = Host(
     ensure_image=ensure_image,
     sleep=time.sleep,
     has_bridge=lambda: bool(read_bridge()),
+    has_foreign_bridge=has_foreign_bridge,
     list_devices=list_our_devices,
     allow_bridge_traffic=accept_bridges,
     check_firewall=warn_about_firewall,
     remove_network_setup=tear_down,
     list_network_setup=list_bridge_removals,
     list_missing_files=list_missing_files,
+    list_foreign_files=list_foreign_files,
     restore_files=restore_files,
     prepare_control_socket=prepare_run_directory,
     restoring_addresses=registering_addresses,

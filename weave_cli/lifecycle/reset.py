@@ -11,18 +11,25 @@ from functools import partial
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import DockerError, RouterError, UsageError, WeaveError
 from weave_cli.base.host_port import host_of
-from weave_cli.base.names import COMPONENT_LABEL, PROXY_CONTAINER, WAIT_VOLUME
+from weave_cli.base.names import COMPONENT_LABEL, PLUGIN_CONTAINER, PROXY_CONTAINER, WAIT_VOLUME
 from weave_cli.base.plan import PlannedAction, removal, removals
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.secret_files import MEMBERS_FILE, NETWORK_FILE
 from weave_cli.base.settings import Settings
-from weave_cli.deploy import own_containers, recovery_job, services
+from weave_cli.deploy import own_containers, recovery_job, services, volumes
 from weave_cli.deploy.host_config import config_path, list_config_files, remove_config, write_config
 from weave_cli.deploy.host_state import STAGED_SUFFIX, HostState
 from weave_cli.deploy.image.builder import list_outdated_images, remove_outdated_images
 from weave_cli.deploy.legacy import find_config, load_config
 from weave_cli.deploy.resumer import list_resumers
-from weave_cli.deploy.state_files import clear_state, find_state_directory, save_state, using_state
+from weave_cli.deploy.state_files import (
+    clear_state,
+    erase_volume,
+    find_state_directory,
+    find_used_volume,
+    save_state,
+    using_state,
+)
 from weave_cli.deploy.stored_limit import list_only_networks, read_only_networks
 from weave_cli.engine import lookup, networks
 from weave_cli.engine.client import Docker
@@ -30,6 +37,7 @@ from weave_cli.engine.docker_retry import DockerRetry
 from weave_cli.engine.facts import OurContainer, RunningContainer, read_row_name
 from weave_cli.host.devices.guest import read_guest
 from weave_cli.host.system.discovery_directory import list_discovery_directory, remove_discovery_directory
+from weave_cli.lifecycle.foreign import report_left_alone
 from weave_cli.lifecycle.handover import ADVICE_FOR_COPIES, Handover, warn_about_stopped_router
 from weave_cli.lifecycle.operations import host, storage
 from weave_cli.lifecycle.operations.gateway_bridge import list_gateway_removal, restore_gateway_bridge
@@ -70,8 +78,10 @@ def plan_reset(
     leave = Step(handover.leave).showing(handover.list_actions(session))
     if not routers:
         _check_router_name(client, settings)
-    if not force and settings.wants_plugin:
-        _check_unused(client, keep_config=keep_config, hands_over=is_running and not keep_config)
+    if not force:
+        _check_unused(session, keep_config=keep_config, hands_over=is_running and not keep_config)
+    if not settings.wants_plugin and not keep_config:
+        _check_no_plugin(client)
     if keep_config:
         yield Step(store_peers)
     elif routers and not force:
@@ -80,6 +90,7 @@ def plan_reset(
     elif not is_running and (routers or _has_stored_state(session)):
         warn_about_stopped_router(session)
     _warn_about_disconnected(client, session.reporter)
+    report_left_alone(session)
 
     yield Step(storage.close).showing(recovery_job.list_removals(client))
     yield from (plan_removal(instance.process) for instance in state.list_instances("plugin"))
@@ -105,15 +116,14 @@ def plan_reset(
         yield Step(remove_data).showing(_list_data(session))
     yield Step(storage.remove_wait_volume).showing(_list_wait_volume(client))
     yield Step(remove_failfast_spec).showing(removals("file", session.host.list_failfast_specs))
-    yield Step(host.remove_bridge).showing(session.host.list_network_setup())
+    yield Step(host.remove_bridge).showing(session.host.list_network_setup(client))
     if not keep_config:
         yield from dns_steps
         yield Step(host.remove_units).showing(removals("file", services.list_files))  # last: it may fail
 
 
 def _has_stored_state(session: Session) -> bool:
-    has_volume = own_containers.has_volume(session.client, session.settings.state_volume)
-    return has_volume or bool(services.list_files())
+    return bool(find_used_volume(session.client, session.settings) or services.list_files())
 
 
 def _find_limit(session: Session) -> tuple[str, ...]:
@@ -151,15 +161,17 @@ def remove_helpers(session: Session) -> None:
 
 
 def remove_data(session: Session) -> None:
-    own_containers.remove_volume(session.client, session.settings.state_volume)
+    erase_volume(session.client, session.settings)
     remove_config()
     remove_discovery_directory()
     remove_outdated_images(session.client)
 
 
 def _list_data(session: Session) -> Iterator[PlannedAction]:
-    if own_containers.has_volume(session.client, session.settings.state_volume):
+    if volumes.is_ours(session.client, session.settings.state_volume):
         yield removal("volume", session.settings.state_volume)
+    elif find_used_volume(session.client, session.settings):
+        yield removal("state", "of router and plugin", f"from volume {session.settings.state_volume}")
     yield from removals("file", list_config_files)
     yield from removals("directory", list_discovery_directory)
     yield from removals("image", partial(list_outdated_images, session.client))
@@ -176,7 +188,8 @@ def store_peers(session: Session) -> None:
 
 def clear_addresses(session: Session) -> None:
     with using_state(session.client, session.settings, session.reporter):
-        if (directory := find_state_directory(session.client, session.settings)) is not None:
+        directory = find_state_directory(session.client, session.settings)
+        if directory is not None and _has_stored_state(session):
             migrate_settings(directory / "weave.db", config_path("discovery"))
             clear_state(directory, keep=(MEMBERS_FILE, NETWORK_FILE))
     save_state(session.client, session.settings, session.reporter)
@@ -185,15 +198,15 @@ def clear_addresses(session: Session) -> None:
 def _list_wait_volume(client: Docker) -> Iterator[PlannedAction]:
     """Plan the removal of the proxy's volume, unless containers created through the proxy still use it."""
     users = lookup.list_container_rows(client, all=True, filters={"volume": WAIT_VOLUME})
-    if own_containers.has_volume(client, WAIT_VOLUME) and all(
-        f"/{PROXY_CONTAINER}" in row["Names"] for row in users
-    ):
+    if volumes.is_ours(client, WAIT_VOLUME) and all(f"/{PROXY_CONTAINER}" in row["Names"] for row in users):
         yield removal("volume", WAIT_VOLUME)
 
 
-def _check_unused(client: Docker, *, keep_config: bool, hands_over: bool) -> None:
+def _check_unused(session: Session, *, keep_config: bool, hands_over: bool) -> None:
     """Raise DockerError with the containers that a reset would disconnect."""
-    ours = (*networks.list_our_networks(client), *networks.list_swarm_networks(client))
+    ours = [*networks.list_our_networks(session.client), *networks.list_swarm_networks(session.client)]
+    if not session.settings.wants_plugin:  # the networks stay, so stopped containers lose nothing
+        ours = [network for network in ours if network.attached]
     members = [(network.name, network.describe_members()) for network in ours]
     lines = [f"  network {name}: {description}" for name, description in members if description]
     if lines:
@@ -207,6 +220,17 @@ def _check_unused(client: Docker, *, keep_config: bool, hands_over: bool) -> Non
             "\n".join(["attached containers would permanently lose their network:", *lines]),
             hint=hint,
             code=Code.CONTAINERS_ATTACHED,
+        )
+
+
+def _check_no_plugin(client: Docker) -> None:
+    """Refuse to keep the plugin's container, because Docker would then not remove the state volume."""
+    plugin = lookup.find_our_container(client, PLUGIN_CONTAINER)
+    if plugin is not None and plugin.is_ours:
+        raise DockerError(
+            "cannot reset: WEAVE_NO_PLUGIN keeps the plugin, which uses the data that a reset removes",
+            hint="Unset WEAVE_NO_PLUGIN, or first run: weave stop-plugin",
+            code=Code.BAD_SETTING,
         )
 
 

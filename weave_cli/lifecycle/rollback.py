@@ -60,7 +60,8 @@ def _stop_new(name: Component, transaction: Transaction, now: HostState) -> Iter
     if name not in before.containers:
         container = container or now.containers.get(name)
     if container and name == "plugin" and name not in {*before.containers, *before.services}:
-        yield Step(remove_with_network, container.process, transaction.goal.config.network_name)
+        network = transaction.goal.config.network_name
+        yield Step(remove_with_network, container.process, "" if network in before.networks else network)
     elif container:
         yield Step(daemons.remove, container.process.name)
     if UNITS.get(name) in now.units and not _find_unchanged_service(name, before, now):

@@ -27,7 +27,6 @@ from weave_cli.deploy.legacy import add_daemons, find_config, load_config
 from weave_cli.deploy.observation import describe_foreign, find_component, observe_processes
 from weave_cli.deploy.resumer import create_resumer, stop_resumers
 from weave_cli.engine import lookup, networks
-from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import OurContainer
 from weave_cli.engine.networks import WeaveNetwork
 from weave_cli.lifecycle.executor import execute
@@ -102,8 +101,10 @@ def _plan_plugin(session: Session, state: HostState) -> Iterator[Step]:
         session.reporter.notice(explain_kept_plugin(in_use), NoticeCode.NETWORK_KEPT)
     elif managed is not None:
         yield Step(disable_managed_plugin).showing([PlannedAction("disable", "plugin", managed.name)])
-    for instance in state.list_instances("plugin"):
-        yield from _plan_plugin_removal(session, instance.process, _find_network_name(session))
+    plugins = [instance.process for instance in state.list_instances("plugin")]
+    # An earlier stop may have left the network. But a plugin that another init system runs still needs it.
+    if plugins or not session.host.is_plugin_listening():
+        yield from _plan_plugin_removal(session, plugins, _find_network_name(session))
     yield Step(clean_up_sockets).showing(removals("socket", session.host.list_sockets))
 
 
@@ -152,32 +153,34 @@ def leave_resumer(session: Session, router: OurContainer, copies: list[Container
 def remove_with_network(session: Session, plugin: OurContainer, network_name: str) -> None:
     """Remove the plugin's container and its network without messages, to undo a launch."""
     session = replace(session, reporter=_SilentReporter())
-    execute(session, [*_plan_plugin_removal(session, plugin, network_name), Step(clean_up_sockets)])
+    execute(session, [*_plan_plugin_removal(session, [plugin], network_name), Step(clean_up_sockets)])
 
 
-def _plan_plugin_removal(session: Session, daemon: OurContainer, network_name: str) -> Iterator[Step]:
-    network = _find_default_network(session.client, network_name)
-    if network is not None and network.describe_members():
-        session.reporter.notice(_explain_kept_network(network), NoticeCode.NETWORK_KEPT)
-        yield plan_removal(daemon)
-        return
-    actions = [] if network is None else [removal("network", network.name)]
-    if daemon.is_running:
+def _plan_plugin_removal(session: Session, plugins: list[OurContainer], network_name: str) -> Iterator[Step]:
+    if plugins and not all(row.is_our_default for row in networks.list_named(session.client, network_name)):
+        notice = f"Network {network_name} stays, because weave did not create it as its default network."
+        session.reporter.notice(notice, NoticeCode.NETWORK_KEPT)
+    actions = []
+    for network in networks.list_default_networks(session.client, network_name):
+        if network.describe_members():
+            session.reporter.notice(_explain_kept_network(network), NoticeCode.NETWORK_KEPT)
+        else:
+            actions.append(removal("network", network.name))
+    if any(plugin.is_running for plugin in plugins):
         yield Step(remove_network, network_name).showing(actions)
         actions = []
-    yield plan_removal(daemon)
+    yield from map(plan_removal, plugins)
     # A plugin that died left its network; one that was just starting may have created it only now.
     yield Step(remove_network, network_name, needs_fallback=True).showing(actions)
 
 
-def _find_default_network(client: Docker, name: str) -> WeaveNetwork | None:
-    return networks.find_our_network(client, name) if name else None
-
-
 def remove_network(session: Session, name: str, *, needs_fallback: bool = False) -> None:
-    network = _find_default_network(session.client, name)
-    if network is None or network.describe_members():
-        return
+    for network in networks.list_default_networks(session.client, name):
+        if not network.describe_members():
+            _remove_or_warn(session, network, needs_fallback=needs_fallback)
+
+
+def _remove_or_warn(session: Session, network: WeaveNetwork, *, needs_fallback: bool) -> None:
     session.reporter.progress(f"removing network {network.name}")
     with session.host.serve_fallback() if needs_fallback else nullcontext():
         try:

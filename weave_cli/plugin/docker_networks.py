@@ -115,7 +115,7 @@ class DefaultNetwork(NetworkKeeper):
         networks = await self._docker.call(list_driver_networks)
         if existing := [network for network in networks if network.name == self._name]:
             self._log_existing(existing[0].driver)
-            await self._remove_duplicates([entry.id for entry in existing if entry.driver == MESH_DRIVER])
+            await self._remove_duplicates([entry for entry in existing if entry.driver == MESH_DRIVER])
             await self._reconnect(self._name)
             return
         if not may_create:
@@ -133,13 +133,13 @@ class DefaultNetwork(NetworkKeeper):
             log.info("created network %s with subnet %s", self._name, subnet)
             await self._reconnect(self._name)
 
-    async def _remove_duplicates(self, network_ids: Sequence[str]) -> None:
-        """Remove all but one of the networks that have the default network's name.
+    async def _remove_duplicates(self, networks: Sequence[DockerNetwork]) -> None:
+        """Remove all but one of the networks that have the default network's name, but none of the user's.
 
         Killing the plugin while Docker creates the network leaves a second one.
         """
-        remaining = len(network_ids)
-        for network_id in reversed(network_ids):
+        remaining = len(networks)
+        for network_id in [network.id for network in reversed(networks) if network.is_our_default]:
             if remaining == 1:
                 return
             try:

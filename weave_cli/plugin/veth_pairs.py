@@ -22,6 +22,7 @@ from weave_cli.base.names import (
     MTU_OPTION,
     guest_link,
     host_link,
+    is_our_veth,
 )
 from weave_cli.host.devices.arp import announce_endpoint
 from weave_cli.host.devices.bindings import record_bindings
@@ -136,7 +137,7 @@ class VethPairs:
         Includes pairs of an interrupted `weave attach`: both of their ends are still on the host.
         """
         names = await asyncio.get_running_loop().run_in_executor(self._thread, list_link_names, "vethw")
-        present = frozenset(names)
+        present = frozenset(filter(is_our_veth, names))
         ours = frozenset(name for name in present if name.startswith(host_link("")))
         unfinished = frozenset(
             name

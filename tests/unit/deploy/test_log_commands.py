@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from weave_cli.cli.registry import suggest_command
-from weave_cli.deploy.service_units import PLUGIN_UNIT, ROUTER_UNIT
+from weave_cli.deploy.service_units import PLUGIN_UNIT, ROUTER_UNIT, UNIT_HEADER
 from weave_cli.deploy.services import format_log_command
 from weave_cli.host.system import systemd
 
@@ -25,7 +25,7 @@ from weave_cli.host.system import systemd
 def test_services_log_to_the_journal(monkeypatch, tmp_path, units, router, plugin) -> None:
     monkeypatch.setattr(systemd, "UNITS", tmp_path)
     for unit in units:
-        (tmp_path / unit).write_text("[Unit]\n")
+        (tmp_path / unit).write_text(UNIT_HEADER)
     assert format_log_command("weave") == suggest_command("logs") == router
     assert format_log_command("weaveplugin") == plugin
     assert format_log_command("weaveproxy") == "docker logs weaveproxy"

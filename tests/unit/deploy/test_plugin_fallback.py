@@ -44,7 +44,7 @@ def test_read_only_directory_is_a_warning(directory: Path) -> None:
     reporter = FakeReporter()
     install_failfast_spec(reporter)
     assert [notice.partition(":")[0] for notice in reporter.notices] == ["WARNING"]
-    assert "Not a directory" in reporter.notices[0]
+    assert f"cannot write to {directory}" in reporter.notices[0]
 
 
 def test_removing_missing_specs_succeeds(directory: Path) -> None:

@@ -11,7 +11,7 @@ from tests.fakes.docker_api import FakeDockerApi, running_docker
 from tests.fakes.docker_engine import FakeEngine, FakeImage
 from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import Settings, read_settings
-from weave_cli.engine import lookup, networks
+from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker, open_docker
 from weave_cli.engine.facts import NotRunningError
 
@@ -80,15 +80,6 @@ def test_missing_socket_is_reported(tmp_path: Path) -> None:
     with pytest.raises(DockerError, match="No such file or directory") as caught:
         lookup.find_running(nowhere, "box")
     assert "Is the Docker daemon running?" in (caught.value.hint or "")
-
-
-def test_ambiguous_network_name_selects_the_first(api: FakeDockerApi) -> None:
-    for network_id in ("first", "second"):
-        api.engine.add_network_row(network_id, "weavemesh", name="weave")
-    api.responses["/networks/weave"] = {"message": "network weave is ambiguous (2 matches found on name)"}
-    api.statuses["/networks/weave"] = 400
-    with closing(open_docker(api.settings())) as client:
-        assert (networks.inspect_network(client, "weave") or {})["Id"] == "first"
 
 
 def test_finds_images_by_name(docker: Docker | Settings) -> None:

@@ -14,18 +14,18 @@ _SWARM = {"swarm-plugin.db": "s", "plugin/swarm-plugin.db-wal": "w"}
 def test_journal_of_the_managed_plugin_is_not_copied(tmp_path: Path) -> None:
     volume, state = tmp_path / "volume", tmp_path / "services"
     (volume / "plugin").mkdir(parents=True)
-    _write(volume, {"router.db": "1", "router.db-wal": "2", "plugin/plugin.db": "3", **_SWARM})
+    _write(volume, {"weave.db": "1", "weave.db-wal": "2", "plugin/plugin.db": "3", **_SWARM})
     copy_state(volume, state)
     clear_state(volume)
-    assert _read(state) == {"router.db": "1", "router.db-wal": "2", "plugin/plugin.db": "3"}
+    assert _read(state) == {"weave.db": "1", "weave.db-wal": "2", "plugin/plugin.db": "3"}
     assert _read(volume) == _SWARM
     assert state.stat().st_mode & 0o777 == 0o700
     # In the other direction, files that only services use are not copied.
-    (state / "router.db-wal").unlink()
-    _write(state, {"router.db": "4", "password": "secret", "restart.sentinel": ""})
+    (state / "weave.db-wal").unlink()
+    _write(state, {"weave.db": "4", "password": "secret", "restart.sentinel": ""})
     (state / "link").symlink_to("password")
     copy_state(state, volume)
-    assert _read(volume) == {"router.db": "4", "plugin/plugin.db": "3", **_SWARM}
+    assert _read(volume) == {"weave.db": "4", "plugin/plugin.db": "3", **_SWARM}
 
 
 def _write(directory: Path, files: dict[str, str]) -> None:

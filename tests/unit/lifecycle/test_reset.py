@@ -145,7 +145,6 @@ def test_reset_without_daemons_is_silent(
     assert reporter.notices == []
     assert engine.calls == [
         "remove sockets",
-        "remove volume weavedb",
         "remove spec",
         "tear down",
         "uninstall services",
@@ -207,7 +206,7 @@ def test_reset_after_stop_says_that_addresses_stay_reserved(engine: FakeEngine, 
 def test_weave_no_plugin_keeps_the_plugin(engine: FakeEngine, settings: Settings) -> None:
     engine.add_ours("weaveplugin")
     engine.add_network("weave", "weavemesh")
-    apply(plan_reset, engine, replace(settings, wants_plugin=False), force=True)
+    apply(plan_reset, engine, replace(settings, wants_plugin=False), force=True, keep_config=True)
     assert list(engine.containers) == ["weaveplugin"]
     assert len(engine.networks) == 1
 

@@ -9,15 +9,17 @@ The bridge `weave` stays managed if the operator has configured it by name, as f
 from __future__ import annotations
 
 import re
+import stat
 from collections.abc import Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final
 
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host
+from weave_cli.host.system import own_files
+from weave_cli.host.system.own_files import HEADER
 from weave_cli.host.system.system_bus import BusError, open_object
-
-_HEADER: Final = "# Written by 'weave launch', removed by 'weave reset'.\n"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,7 +44,7 @@ _MANAGERS: Final = (
     _Manager(
         runtime_directory="/run/systemd/netif",
         file="/etc/systemd/network/00-weave.network",  # the first matching file wins
-        text=f"{_HEADER}[Match]\nName=weave* vethw*\n\n[Link]\nUnmanaged=yes\n",
+        text=f"{HEADER}[Match]\nName=weave* vethw*\n\n[Link]\nUnmanaged=yes\n",
         service="org.freedesktop.network1",
         call=("/org/freedesktop/network1", "org.freedesktop.network1.Manager", "Reload", ()),
         reload="networkctl reload",
@@ -52,7 +54,7 @@ _MANAGERS: Final = (
     _Manager(
         runtime_directory="/run/NetworkManager",
         file="/etc/NetworkManager/conf.d/weave.conf",
-        text=f"{_HEADER}[keyfile]\nunmanaged-devices+=interface-name:weave*;interface-name:vethw*\n",
+        text=f"{HEADER}[keyfile]\nunmanaged-devices+=interface-name:weave*;interface-name:vethw*\n",
         service="org.freedesktop.NetworkManager",
         call=("/org/freedesktop/NetworkManager", "org.freedesktop.NetworkManager", "Reload", (1,)),
         reload="nmcli general reload conf",
@@ -63,6 +65,7 @@ _MANAGERS: Final = (
         bridge_line=r"^(interface-name|DEVICE)=[\"']?weave[\"']?\s*$",
     ),
 )
+FILES: Final = tuple(manager.file for manager in _MANAGERS)
 
 
 def configure() -> None:
@@ -73,8 +76,10 @@ def configure() -> None:
     for manager in filter(_lacks_file, _MANAGERS):
         path = on_host(manager.file)
         try:
-            path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_text(_make_text(manager))
+            if not path.exists():
+                own_files.write_public_file(path, _make_text(manager))
+            for unreadable in _list_unreadable(manager):
+                unreadable.chmod(0o755 if unreadable.is_dir() else 0o644)
         except OSError as error:
             raise HostError(
                 f"cannot configure {manager.service} to ignore weave's interfaces: {error}",
@@ -84,12 +89,21 @@ def configure() -> None:
 
 
 def list_missing_files() -> list[str]:
-    """Return the files that `configure` would write."""
+    """Return the files that `configure` would write, or make readable."""
     return [manager.file for manager in filter(_lacks_file, _MANAGERS)]
 
 
 def _lacks_file(manager: _Manager) -> bool:
-    return on_host(manager.runtime_directory).exists() and not on_host(manager.file).exists()
+    if not on_host(manager.runtime_directory).exists() or own_files.is_foreign(manager.file):
+        return False
+    return not on_host(manager.file).exists() or bool(_list_unreadable(manager))
+
+
+def _list_unreadable(manager: _Manager) -> list[Path]:
+    """Up to 0.10.0, the umask applied to our file and to a new directory. networkd does not run as root."""
+    file = on_host(manager.file)
+    ours = [file, file.parent] if list(file.parent.iterdir()) == [file] else [file]
+    return [path for path in ours if not path.stat().st_mode & stat.S_IROTH]
 
 
 def _make_text(manager: _Manager) -> str:
@@ -102,16 +116,16 @@ def _make_text(manager: _Manager) -> str:
 
 def list_files() -> Sequence[str]:
     """Return the files that `remove_files` removes."""
-    return [manager.file for manager in _MANAGERS if on_host(manager.file).exists()]
+    return list(filter(own_files.is_ours, FILES))
 
 
 def remove_files() -> None:
     """Remove the files that `configure` wrote. Raises HostError with instructions for doing it manually."""
     for manager in _MANAGERS:
+        if not own_files.is_ours(manager.file):
+            continue
         try:
             on_host(manager.file).unlink()
-        except FileNotFoundError:
-            continue
         except OSError as error:
             raise HostError(
                 f"cannot remove {manager.file}: {error}",

@@ -15,10 +15,11 @@ from weave_cli.base.control_socket import ROUTER_DIRECTORY, RUN_DIRECTORY, contr
 from weave_cli.base.host_files import on_host
 from weave_cli.base.names import IPTABLES_LOCK
 from weave_cli.base.unix_connection import has_listener
+from weave_cli.host.system import own_files
 from weave_cli.host.system.discovery_directory import prepare_discovery_directory
 from weave_cli.host.system.firewall_lock import share_lock
 
-_TMPFILES: Final = "/etc/tmpfiles.d/weave.conf"
+TMPFILES: Final = "/etc/tmpfiles.d/weave.conf"
 _INTERVAL_S: Final = 2.0
 #: Holds the DNS names between the stop and the launch of an upgrade.
 SAVED_NAMES: Final = f"{RUN_DIRECTORY}/names.json"
@@ -39,12 +40,11 @@ def prepare_run_directory(http_address: str) -> None:
 
 def write_tmpfiles(http_address: str) -> None:
     """Have systemd-tmpfiles create the files after a boot."""
-    with suppress(OSError):  # no systemd, or a read-only /etc
-        on_host(_TMPFILES).write_text(
-            "# Written by 'weave launch', removed by 'weave reset'.\n"
-            f"L {control_socket(http_address)} - - - - {_target(http_address)}\n"
-            f"f {IPTABLES_LOCK} 0600\n"
-        )
+    path = on_host(TMPFILES)
+    link = f"L {control_socket(http_address)} - - - - {_target(http_address)}"
+    with suppress(OSError):  # a read-only /etc
+        if path.parent.is_dir() and not own_files.is_foreign(TMPFILES):
+            own_files.write_public_file(path, f"{own_files.HEADER}{link}\nf {IPTABLES_LOCK} 0600\n")
 
 
 async def keep_router_linked(http_address: str, root: Path) -> None:
@@ -60,13 +60,14 @@ async def keep_router_linked(http_address: str, root: Path) -> None:
 
 def list_missing_files() -> list[str]:
     """Return the file that `write_tmpfiles` would create."""
-    path = on_host(_TMPFILES)
-    return [_TMPFILES] if path.parent.is_dir() and not path.exists() else []
+    path = on_host(TMPFILES)
+    return [TMPFILES] if path.parent.is_dir() and not path.exists() else []
 
 
 def list_files() -> list[str]:
     """Return the files that `remove_files` removes, except locks and stale sockets."""
-    return [path for path in (_TMPFILES, SAVED_NAMES) if on_host(path).exists()]
+    files = [TMPFILES] if own_files.is_ours(TMPFILES) else []
+    return [*files, SAVED_NAMES] if on_host(SAVED_NAMES).exists() else files
 
 
 def remove_files() -> None:

@@ -7,11 +7,12 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from weave_cli.base.atomic_files import replace_file
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host
+from weave_cli.base.host_text import read_host_text
 from weave_cli.host.system.binaries import find_program, run_program
+from weave_cli.host.system.own_files import write_public_file
 
 UNITS: Final = Path("/etc/systemd/system")
 #: Exists if systemd is the init system; see sd_booted(3).
@@ -33,7 +34,7 @@ def check_systemd() -> None:
 def read_unit(name: str) -> str | None:
     """Return the text of a unit in /etc, or None."""
     try:
-        return on_host(UNITS / name).read_text()
+        return read_host_text(on_host(UNITS / name))
     except FileNotFoundError:
         return None
 
@@ -41,11 +42,8 @@ def read_unit(name: str) -> str | None:
 def write_units(units: Mapping[str, str]) -> None:
     """Write each file atomically, if it has changed."""
     for name, text in units.items():
-        path = on_host(UNITS / name)
-        if read_unit(name) == text:
-            continue
-        path.parent.mkdir(parents=True, exist_ok=True)
-        replace_file(path, text.encode(), mode=0o644)
+        if read_unit(name) != text:
+            write_public_file(on_host(UNITS / name), text)
 
 
 def remove_units(*names: str) -> None:

@@ -27,7 +27,7 @@ from weave_cli.deploy.launch_options import (
     make_proxy,
     make_router,
 )
-from weave_cli.engine import lookup
+from weave_cli.engine import lookup, networks
 from weave_cli.engine.client import Docker, docker_errors, read_engine_facts
 from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.system import systemd
@@ -40,6 +40,7 @@ from weave_cli.lifecycle.checks.router import (
     check_ipalloc_init,
     check_ipv6,
     check_subnet,
+    warn_about_wide_subnet,
 )
 from weave_cli.lifecycle.local_host import Host
 from weave_cli.net.addresses import split_target
@@ -136,7 +137,7 @@ def check_daemon(
     active = [instance.values for instance in state.list_instances(component) if not instance.is_stopped]
     options, effective = expand_values(config.values(component), settings)
     if component == "plugin":
-        _check_network(client, config.network_name)
+        _check_network(client, config.network_name, reporter)
     elif component == "proxy":
         config = config.with_values(
             "proxy", resolve_proxy(client, config.values("proxy"), settings, reporter)
@@ -166,6 +167,7 @@ def _check_router(
     host: Host, options: LaunchOptions, settings: Settings, is_encrypted: bool, reporter: Reporter
 ) -> None:
     check_subnet(options.get(flags.IPALLOC_RANGE), options.get(flags.IPALLOC_DEFAULT_SUBNET))
+    warn_about_wide_subnet(options, reporter)
     host.check_tun()
     subnet6 = options.get(flags.IPV6_SUBNET)
     if options.has(flags.IPV6) or subnet6:
@@ -216,14 +218,22 @@ def allow_older_clients(client: Docker, router: Daemon, reporter: Reporter) -> D
     return replace(router, arguments=(*router.arguments, f"--http-changes={TcpChanges.ROOT}"))
 
 
-def _check_network(client: Docker, name: str) -> None:
+def _check_network(client: Docker, name: str, reporter: Reporter) -> None:
     """Refuse a network name that another driver uses: the plugin would wait for it forever."""
-    network = lookup.inspect_network(client, name) if name else None
-    if network is not None and network["Name"] == name and network["Driver"] not in PLUGIN_DRIVERS:
-        raise own_containers.NameInUseError(
-            f"cannot launch the plugin: a network named {name} already exists (driver {network['Driver']})",
-            hint=f"Choose another name with --mesh-network-name. If it is unused: docker network rm {name}",
-        )
+    existing = networks.list_named(client, name)
+    for network in existing:
+        reference = name if len(existing) == 1 else network.id[:12]
+        if network.driver not in PLUGIN_DRIVERS:
+            raise own_containers.NameInUseError(
+                f"cannot launch the plugin: a network named {name} already exists (driver {network.driver})",
+                hint="Choose another name with --mesh-network-name."
+                f" If it is unused: docker network rm {reference}",
+            )
+        if not network.is_our_default:
+            reporter.notice(
+                f"Using the existing network {reference} (driver {network.driver}) as it is,"
+                " instead of creating a default network."
+            )
 
 
 def check_swarm(client: Docker) -> None:

@@ -37,7 +37,7 @@ def update_network(session: LaunchSession) -> None:
             _create(client, name, wanted, reporter)
             subnet = f"IPv6 subnet {wanted.subnet6}" if wanted.subnet6 else f"subnet {wanted.subnet}"
             reporter.notice(f"Network {name} was recreated with the {subnet}.")
-        elif networks.inspect_network(client, name) is None:
+        elif not networks.list_named(client, name):
             _create(client, name, wanted, reporter)
         if wanted.subnet6:
             warn_about_ipv6_filter(reporter)
@@ -60,9 +60,9 @@ def _create(client: Docker, name: str, spec: NetworkSpec, reporter: Reporter) ->
 
 def remove_old_network(session: Session, name: str) -> None:
     """Remove a network that is no longer the default one, or warn if containers use it."""
-    network = networks.find_our_network(session.client, name)
-    if network is not None and (members := network.describe_members()):
-        warning = f"WARNING: network {name} stays as it is, because containers use it: {members}."
-        session.reporter.notice(warning, NoticeCode.NETWORK_KEPT)
-    elif network is not None:
-        networks.remove_network(session.client, network.id, name=name)
+    for network in networks.list_default_networks(session.client, name):
+        if members := network.describe_members():
+            warning = f"WARNING: network {name} stays as it is, because containers use it: {members}."
+            session.reporter.notice(warning, NoticeCode.NETWORK_KEPT)
+        else:
+            networks.remove_network(session.client, network.id, name=name)

@@ -61,4 +61,4 @@ def restore_files(session: Session, state: HostState) -> None:
 
 def remove_bridge(session: Session, *, keeps_existing: bool = False) -> None:
     if not (keeps_existing and session.host.has_bridge()):
-        session.host.remove_network_setup(session.reporter)
+        session.host.remove_network_setup(session.client, session.reporter)

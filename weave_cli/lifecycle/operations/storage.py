@@ -8,7 +8,7 @@ from dataclasses import replace
 from weave_cli.attach import legacy
 from weave_cli.base.errors import StoreError
 from weave_cli.base.names import DEFAULT_RANGE, WAIT_VOLUME
-from weave_cli.deploy import own_containers, recovery_job, state_files
+from weave_cli.deploy import own_containers, recovery_job, state_files, volumes
 from weave_cli.deploy.host_config import HostConfig, write_config
 from weave_cli.lifecycle import record
 from weave_cli.lifecycle.session import LaunchSession, Session
@@ -96,7 +96,8 @@ def remove_volume(session: Session) -> None:
 
 
 def remove_wait_volume(session: Session) -> None:
-    own_containers.remove_unused_volume(session.client, WAIT_VOLUME)
+    if volumes.is_ours(session.client, WAIT_VOLUME):
+        own_containers.remove_unused_volume(session.client, WAIT_VOLUME)
 
 
 def move_state(session: Session, *, to_services: bool) -> None:

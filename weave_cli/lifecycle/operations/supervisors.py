@@ -10,6 +10,7 @@ from dataclasses import replace
 from typing import Final
 
 from weave_cli.base.clock import read_steady
+from weave_cli.base.directories import make_directory
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import DockerError, HostError, WeaveError
 from weave_cli.base.host_files import on_host, real_host_path
@@ -187,7 +188,7 @@ class Services(Supervisor):
             self._host.install_failfast_spec(self._reporter)
         self._reporter.progress(f"starting {name}")
         # Only a directory that exists can be hidden from the router.
-        (on_host(SERVICE_STATE) / PLUGIN_STATE).mkdir(parents=True, exist_ok=True)
+        make_directory(on_host(SERVICE_STATE) / PLUGIN_STATE, mode=0o755)
         sockets = [SOCKET_UNIT] if daemon.component == "plugin" else []
         systemd.control("enable" if daemon.restarts else "disable", *sockets, name)
         if sockets:
@@ -229,7 +230,7 @@ def _make_ready_check(client: Docker, host: Host, daemon: Daemon) -> Callable[[]
     # Without a router, the plugin creates its network later. Without address allocation, it creates none.
     network = daemon.network
     if network and api.is_ready() and api.has_allocator():
-        return lambda: host.is_plugin_listening() and networks.find_our_network(client, network) is not None
+        return lambda: host.is_plugin_listening() and bool(networks.list_named(client, network))
     return host.is_plugin_listening
 
 

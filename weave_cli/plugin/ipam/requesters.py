@@ -12,8 +12,7 @@ from typing import Any, Final, NamedTuple
 from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import Facts, read_networks, uses_other_namespace
-from weave_cli.engine.lookup import list_container_rows, list_newest_rows
-from weave_cli.engine.networks import inspect_network
+from weave_cli.engine.lookup import inspect_network, list_container_rows, list_newest_rows
 from weave_cli.router_api.discovery import ONEOFF_LABEL
 
 #: This many of the newest exited containers are listed, and as many of the exited replicas of Compose.

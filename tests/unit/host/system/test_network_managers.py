@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 import pytest
@@ -53,12 +54,12 @@ def test_existing_file_is_kept_until_reset(root: Path) -> None:
     (root / "run/systemd/netif").mkdir(parents=True)
     file = root / "etc/systemd/network/00-weave.network"
     file.parent.mkdir(parents=True)
-    file.write_text("[Match]\n")
+    file.write_text(f"{network_managers.HEADER}[Match]\n")
     network_managers.configure()
-    assert file.read_text() == "[Match]\n"
+    assert file.read_text() == f"{network_managers.HEADER}[Match]\n"
     network_managers.remove_files()
     network_managers.remove_files()
-    assert network_managers.list_files() == []
+    assert not file.exists()
 
 
 def test_unwritable_file_is_reported_with_a_hint(root: Path) -> None:
@@ -67,3 +68,36 @@ def test_unwritable_file_is_reported_with_a_hint(root: Path) -> None:
     with pytest.raises(HostError, match=r"cannot configure .* to ignore") as caught:
         network_managers.configure()
     assert caught.value.hint is not None and "networkctl reload" in caught.value.hint
+
+
+def test_the_users_file_is_never_changed(root: Path) -> None:
+    (root / "run/NetworkManager").mkdir(parents=True)
+    file = root / "etc/NetworkManager/conf.d/weave.conf"
+    file.parent.mkdir(parents=True)
+    file.write_bytes(b"# caf\xe9\n")
+    file.chmod(0o600)
+    network_managers.configure()
+    network_managers.remove_files()
+    assert (file.read_bytes(), file.stat().st_mode & 0o777) == (b"# caf\xe9\n", 0o600)
+    assert network_managers.list_files() == network_managers.list_missing_files() == []
+
+
+def test_modes_ignore_the_umask_and_are_repaired(root: Path) -> None:
+    (root / "run/systemd/netif").mkdir(parents=True)
+    file = root / "etc/systemd/network/00-weave.network"
+
+    def configure() -> list[int]:
+        umask = os.umask(0o027)
+        try:
+            network_managers.configure()
+        finally:
+            os.umask(umask)
+        return [path.stat().st_mode & 0o777 for path in (file, *file.parents[:2])]
+
+    assert configure() == [0o644, 0o755, 0o755]
+    file.chmod(0o640)
+    file.parent.chmod(0o750)
+    assert configure() == [0o644, 0o755, 0o755]
+    file.with_name("private.netdev").touch()
+    file.parent.chmod(0o750)
+    assert configure() == [0o644, 0o750, 0o755], "the operator's directory was opened"

@@ -13,7 +13,7 @@ from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
 from weave_cli.deploy import address_pools, flags
 from weave_cli.deploy.builds import SWARM_PLUGIN, is_outdated
 from weave_cli.deploy.image.builder import find_image
-from weave_cli.engine import lookup, networks
+from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import OurContainer
 from weave_cli.engine.managed_spec import ManagedPlugin
@@ -81,7 +81,7 @@ def _check_range(client: Docker, weave_range: Cidr) -> Iterator[Finding]:
 
     With `dockerd --bridge=weave`, Docker also assigns addresses on the weave bridge.
     """
-    network = networks.inspect_network(client, "bridge") or {}
+    network = lookup.inspect_network(client, "bridge") or {}
     if (network.get("Options") or {}).get("com.docker.network.bridge.name") != BRIDGE:
         return
     rows = (network.get("IPAM") or {}).get("Config") or ()

@@ -60,7 +60,7 @@ def check_plugin(context: CheckContext) -> Iterator[Finding]:
         yield ok("plugin.networks", f"plugin networks: {names}")
         yield from _check_failed_starts(client)
     default = context.config.network_name if is_running and context.ipam and not context.config_error else ""
-    if default and not networks.inspect_network(client, default):
+    if default and not networks.list_named(client, default):
         yield warning(
             "plugin.default-network",
             f"network {default} is missing",
