@@ -47,14 +47,6 @@ def list_networks_using(client: Docker, drivers: Collection[str]) -> list[Docker
     return [entry for entry in networks if entry.driver in drivers or entry.address_driver in drivers]
 
 
-def list_running_networks(client: Docker) -> dict[str, set[str]]:
-    """Map the ID of each running container to the IDs of its networks."""
-    return {
-        row["Id"]: {endpoint.network_id for endpoint in read_endpoints(row)}
-        for row in list_container_rows(client)
-    }
-
-
 def list_attachments(client: Docker, networks: Collection[str] = ()) -> list[Attachment]:
     """The networks of all running containers, and a stopped one of each of these `networks` that has any.
 

@@ -13,6 +13,7 @@ from typing import Final
 from weave_cli.base.backoff import Backoff
 from weave_cli.base.errors import DockerError, RouterError
 from weave_cli.base.names import MESH_DRIVER, MULTICAST_OPTION
+from weave_cli.daemon.tasks import Tasks
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.engine.docker_network import DockerNetwork
@@ -36,10 +37,21 @@ class NetworkKeeper:
         self._docker = docker
         self._router = router
         self._warned: set[str] = set()
+        self._reconnecting = asyncio.Lock()
+        self._late_reconnects = Tasks("cannot connect a container that was busy")
 
     async def _reconnect(self, network: str) -> None:
         """Connect stopped containers whose network of that name was pruned. Raises DockerError."""
-        for container in await self._docker.call(lambda client: list(list_disconnected(client, network))):
+        async with self._reconnecting:
+            await self._reconnect_responsive(network)
+
+    async def _reconnect_responsive(self, network: str) -> None:
+        def repeat() -> None:
+            self._late_reconnects.start(self._reconnect(network))
+
+        for container in await self._docker.read_many(
+            lambda client: list(list_disconnected(client, network)), repeat
+        ):
             if container.is_lost:
                 self._warn_once(
                     f"container {container.name} can no longer start: it was created with the ID of network"
