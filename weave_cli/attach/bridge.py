@@ -18,7 +18,7 @@ from weave_cli.engine.gateway_settings import NAME_OPTION
 from weave_cli.host import network
 from weave_cli.host.devices.bridge import read_bridge, read_exposed, remove_exposed
 from weave_cli.host.devices.port_mtus import MTU_ALIAS
-from weave_cli.host.firewall import firewalld, saved_rules
+from weave_cli.host.firewall import firewalld, lan_bridges, saved_rules
 from weave_cli.host.firewall.facts import Exposure, FirewallFacts
 from weave_cli.host.firewall.iptables import list_our_chains
 from weave_cli.host.firewall.nftables import has_foreign_filter
@@ -43,7 +43,7 @@ def accept_bridges(reporter: Reporter) -> None:
 
 
 def warn_about_firewall(subnet: Cidr, reporter: Reporter) -> None:
-    """Warn if the host's firewall drops packets between its containers, or cannot be saved. Takes a second.
+    """Warn if the host's firewall blocks its containers or a LAN, or cannot be saved. Takes a second.
 
     subnet: the containers' subnet.
     """
@@ -51,6 +51,10 @@ def warn_about_firewall(subnet: Cidr, reporter: Reporter) -> None:
         if problem := saved_rules.find_save_problem():
             warning = f"WARNING: {problem}; {saved_rules.CONSEQUENCE}.\n{saved_rules.REMEDY}"
             reporter.notice(warning, NoticeCode.FIREWALL)
+    with suppress(HostError):
+        for bridge in lan_bridges.list_lan_bridges():
+            warning = f"WARNING: {lan_bridges.PROBLEM}: {lan_bridges.REASON}.\n{lan_bridges.REMEDY}"
+            reporter.notice(warning.format(bridge=bridge), NoticeCode.FIREWALL)
     with suppress(HostError):
         probe = probe_bridge(subnet) if has_foreign_filter() else BridgeProbe(passes=True)
         if not probe.passes:
