@@ -25,7 +25,7 @@ from weave_cli.host.firewall.nftables import has_foreign_filter
 from weave_cli.host.firewall.probe_results import BridgeProbe
 from weave_cli.host.firewall.probes import probe_bridge
 from weave_cli.host.netlink.links import Link
-from weave_cli.host.system import network_managers, run_directory
+from weave_cli.host.system import dhcp_clients, network_managers, run_directory
 from weave_cli.net.addresses import Cidr
 
 
@@ -40,6 +40,7 @@ def accept_bridges(reporter: Reporter) -> None:
     """Make firewalld accept traffic between containers, and network managers ignore our interfaces."""
     _warn_on_failure(firewalld.accept_bridges, reporter, NoticeCode.FIREWALL)
     _warn_on_failure(network_managers.configure, reporter, NoticeCode.NOTE)
+    dhcp_clients.warn_about_dhcp_clients(reporter)
 
 
 def warn_about_firewall(subnet: Cidr, reporter: Reporter) -> None:
