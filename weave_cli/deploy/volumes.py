@@ -31,7 +31,7 @@ _SIGNATURES: Final = {
 _STATE_FILES: Final = (*_SIGNATURES, "share.json")
 #: What else the daemons create there: directories, the control socket, and copies of the host's files.
 _OTHER_ENTRIES: Final = re.compile(
-    rf"{PLUGIN_STATE}|router(-.+)?\.sock|host(/\.?(hosts|resolv\.conf)(\.new)?)?"
+    rf"{PLUGIN_STATE}|router(-.+)?\.sock|host(/\.?(hosts|resolv\.conf|weave-.+\.json)(\.new)?)?"
 )
 _MAX_SEARCHED_BYTES: Final = 16 << 20
 
