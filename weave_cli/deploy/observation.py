@@ -31,6 +31,7 @@ from weave_cli.engine import lookup
 from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import OurContainer, read_row_name
+from weave_cli.engine.network_references import find_network_id
 from weave_cli.engine.networks import find_our_network
 from weave_cli.router_api.sync import CHANGE_TIMEOUT_S, RouterClient
 
@@ -179,6 +180,8 @@ def read_default_networks(
 def _list_pinned(client: Docker, name: str, network_id: str) -> tuple[str, ...]:
     rows = lookup.list_container_rows(client, all=True)
     modes = {read_row_name(row): (row.get("HostConfig") or {}).get("NetworkMode") for row in rows}
+    names = {row["Id"]: row["Name"] for row in lookup.list_network_rows(client)}
+    references = {key: mode for key, mode in modes.items() if mode and mode != name}
     return tuple(
-        sorted(key for key, mode in modes.items() if mode and mode != name and network_id.startswith(mode))
+        sorted(key for key, mode in references.items() if find_network_id(mode, names) == network_id)
     )

@@ -53,7 +53,7 @@ def test_lists_and_filters_containers(docker: Docker | Settings) -> None:
         return [row["Names"][0] for row in lookup.list_container_rows(docker, **query)]
 
     assert names() == ["/box"]
-    assert names(all=True) == ["/box", "/idle"]
+    assert sorted(names(all=True)) == ["/box", "/idle"]
     assert names(all=True, filters={"label": "role=db"}) == ["/idle"]
     assert names(all=True, filters={"status": ["running", "dead"]}) == ["/box"]
 
