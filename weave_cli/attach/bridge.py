@@ -105,7 +105,7 @@ def _remove_exposures(client: Docker) -> None:
     bridge = read_bridge()
     if bridge and (owner := _find_network_on_bridge(client)) and _was_used(bridge):
         for cidr in read_exposed() or ():
-            if str(cidr.network) != owner.subnet:
+            if str(cidr.subnet) != owner.subnet:
                 remove_exposed(cidr)
 
 

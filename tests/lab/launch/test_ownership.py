@@ -36,7 +36,10 @@ def test_the_users_things_stay_and_our_secrets_do_not(spare_host):
     assert_refused(host.sh("WEAVE_NO_PLUGIN=1 weave reset --force"), "WEAVE_NO_PLUGIN keeps the plugin")
     exposed = host.run("weave expose")
     host.run("docker network create -d weave --ipam-driver weave --subnet 10.40.0.0/24 mine")
-    run(host, "weave stop-plugin && weave launch-plugin --mesh-network-name=mine")
+    run(host, "weave stop-plugin")
+    launch = "weave launch-plugin --mesh-network-name=mine"
+    assert_refused(host.sh(f"WEAVEPLUGIN_DOCKER_ARGS='--device /dev/missing' {launch}"), "cannot start")
+    assert "Using the existing network mine" in host.run(f"{launch} 2>&1", timeout=LIMIT_S)
     assert "Network mine stays" in host.run("weave stop-plugin 2>&1 && docker network inspect mine")
 
     planned = host.run("weave reset --force --dry-run").splitlines()

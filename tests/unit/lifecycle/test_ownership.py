@@ -20,6 +20,8 @@ from weave_cli.deploy.service_units import (
 )
 from weave_cli.host.system import systemd
 from weave_cli.lifecycle import executor, handover
+from weave_cli.plugin.journal import Journal
+from weave_cli.router.store.database import Store
 
 _OUR_LABELS = {LABEL: "0.1.0"}
 _SECRETS = {
@@ -111,6 +113,16 @@ def test_only_our_files_leave_a_shared_volume(machine, command):
     command(machine)
     assert read_volume() == files
     assert "Using the existing volume weavedb" in at_launch
+
+
+@pytest.mark.parametrize("name", ["weave.db", "plugin.db"])
+def test_a_database_identifies_a_restored_volume(machine, name):
+    add_volume(machine, {})
+    path = on_host(VOLUME) / name
+    database = Store(path) if name == "weave.db" else Journal(str(path))
+    database.close()
+    reset(machine)
+    assert not machine.engine.volumes
 
 
 def test_reset_follows_no_link_out_of_a_shared_volume(machine):
