@@ -53,6 +53,7 @@ _ROLLBACK_BY_START: Final = (
 )
 #: Spread over the ring segments of all hosts.
 _FIXED: Final = tuple(f"10.32.0.{last}" for last in (5, 17, 27, 36, 47, 58))
+_WRONG_PREFIXES: Final = (22, 24, 25)
 _SLOTS: Final = "abcde"
 #: Networks that the steps create and remove.
 _CHANGING_NETWORKS: Final = ("blog", "wiki")
@@ -81,6 +82,8 @@ _NETWORK_SHARE: Final = 0.25
 #: While a host is separated, all do, for this many steps.
 _SEPARATED_STEPS: Final = 12
 _STALL_S: Final = (2.0, 5.0)
+#: How long `docker cp` locks a container: longer than weave waits for it, and often than a router's restart.
+_LOCK_S: Final = (3, 10)
 #: The end of a stall would also end the partitions of these actions.
 _PARTITIONS: Final = frozenset({"isolate", "separate", "expire-cut"})
 
@@ -332,6 +335,23 @@ def _run_on_network(context: _Context) -> str | None:
     return f"docker run -d --init --rm --name {name} --net {network} {option}busybox sleep 1d"
 
 
+def _lock(context: _Context) -> str | None:
+    return _on_container(f"sleep {context.rng.randint(*_LOCK_S)} | docker cp -", _is_any, ":/tmp")(context)
+
+
+def _detach_wrong_prefix(context: _Context) -> str | None:
+    choices = [
+        f"weave detach {address}/{context.rng.choice(_WRONG_PREFIXES)} {container.name}"
+        for container in filter(_is_attached, context.containers)
+        for address in sorted(container.addresses)
+    ]
+    return context.rng.choice(choices) if choices else None
+
+
+def _hide_wrong_prefix(context: _Context) -> str:
+    return f"exposed=$(weave expose) && weave hide $exposed/{context.rng.choice(_WRONG_PREFIXES)}"
+
+
 def _always(command: str) -> StepFactory:
     return lambda _: command
 
@@ -381,6 +401,8 @@ EVERYDAY: Final[Sequence[Kind]] = (
     Kind(1, _on_container("weave detach", _is_detachable)),
     Kind(0.5, _always("weave expose")),
     Kind(0.5, _always("weave hide")),
+    Kind(6, _detach_wrong_prefix),
+    Kind(1, _hide_wrong_prefix),
 )
 
 #: Only runs with disruptions add these. In CI, test_stable_addresses.py covers them.
@@ -419,9 +441,10 @@ DISRUPTIONS: Final[Sequence[Kind]] = (
 class Chooser:
     """Chooses rounds deterministically from a seed and the observed state of the hosts."""
 
-    def __init__(self, seed: int, *, disruptions: float, stalls: float) -> None:
-        """disruptions, stalls: the fractions of rounds that contain one."""
+    def __init__(self, seed: int, *, disruptions: float, stalls: float, locks: float = 0) -> None:
+        """disruptions, stalls, locks: the fractions of rounds that contain one."""
         self._stalls = stalls
+        self._locks = locks
         self._chance = random.Random(seed)
         self._disruptions = disruptions
         self._everyday = (*EVERYDAY, *EDITS) if disruptions else EVERYDAY
@@ -453,6 +476,9 @@ class Chooser:
                 step if step.network else replace(step, command=_ADDRESS.sub(option, step.command))
                 for step in steps
             ]
+        # Not with a stall, whose probes inspect each container. A disruption is the first step.
+        if self._locks and rng.random() < self._locks:
+            return (*steps, *self._choose([Kind(1, _lock)], hosts[steps[0].host - 1], steps))
         return (*steps, *self._choose_stall(steps))
 
     def _choose_stall(self, steps: Sequence[Step]) -> list[Step]:

@@ -127,7 +127,7 @@ class Runner:
         for step, result in zip(steps, results, strict=True):
             if not result or is_network_failure_expected(step, steps, before):
                 continue
-            if has_just_healed and "which still has the subnet" in result:
+            if has_just_healed and re.search("which still has the subnet|has only just returned", result):
                 continue
             if not is_failure_expected(step, before, self.seen):
                 raise AssertionError(self._explain([f"refused without a reason: {result}"]))

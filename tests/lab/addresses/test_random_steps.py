@@ -20,7 +20,8 @@ from tests.lab.operations import address
 _SHORT_RUN = 40
 #: The fraction of rounds with a disruption. The short run has no time for those.
 _DISRUPTIONS = 0.15
-_STALLS = 0.3
+_STALLS = 0.4
+_LOCKS = 0.25
 #: The kinds of step in the summary, each with a text from its command.
 _COUNTED = {
     "recreated": "$RECREATE",
@@ -30,6 +31,9 @@ _COUNTED = {
     "rolled back by name": "-bad",
     "rolled back by a start": "-old && docker rm",
     "proxied": "weave.sock",
+    "locked": "docker cp",
+    "detached with a wrong prefix": "weave detach 10.",
+    "hidden with a wrong prefix": "weave hide $",
 }
 #: Both replacements get the old address with a new MAC address, and their first announcements are lost.
 _REPLACED_DURING_A_STALL = """
@@ -39,6 +43,12 @@ host1$ docker run -d --init --name a1 --net shop busybox sleep 1d
 host1! stall
 & host1$ docker rm -f a1 && docker run -d --init --name a1 --net shop busybox sleep 1d
 & host1$ docker rm -f b1 && docker run -d --init --name b1 --net weave --ip 10.32.0.17 busybox sleep 1d
+"""
+#: Steps that a short run would rarely choose.
+_WRONG_PREFIXES_DURING_A_LOCK = """
+host1$ sleep 3 | docker cp - b1:/tmp
+& host1$ docker run -d --init --name c1 busybox sleep 1d && ip=$(weave attach c1) && weave detach $ip/24 c1
+& host2$ exposed=$(weave expose) && weave hide $exposed/24
 """
 
 
@@ -60,8 +70,10 @@ def runner(lab, three_hosts):
 
 
 def choose_rounds(runner, seed, minutes):
-    yield from parse_rounds(_REPLACED_DURING_A_STALL)
-    chooser = Chooser(seed, disruptions=_DISRUPTIONS if minutes else 0, stalls=_STALLS if minutes else 0)
+    yield from parse_rounds(_REPLACED_DURING_A_STALL + _WRONG_PREFIXES_DURING_A_LOCK)
+    chooser = Chooser(
+        seed, disruptions=_DISRUPTIONS if minutes else 0, stalls=_STALLS if minutes else 0, locks=_LOCKS
+    )
     end = time.monotonic() + 60 * minutes
     while time.monotonic() < end if minutes else sum(map(len, runner.rounds)) < _SHORT_RUN:
         yield chooser.next_round(runner.seen)
