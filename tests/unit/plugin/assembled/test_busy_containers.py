@@ -5,6 +5,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
+from tests.fakes.docker_commands import RefusedError
 from weave_cli.engine import lookup
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.net.addresses import format_address
@@ -145,3 +146,34 @@ def test_an_attached_address_returns_to_its_container_after_the_router_lost_its_
             assert read_owned(host, container_id) == host.resolve("busy") == ["10.32.0.1"]
     host.wait(2)
     assert read_owned(host, container_id) == host.resolve("busy") == ["10.32.0.1"]
+
+
+def test_a_failed_container_is_started_when_its_lock_ends(host):
+    host.launch()
+    for name in ("busy", "other"):
+        host.docker.run(name, restart="always")
+        host.docker.stop(name)
+    host.plugin.stop()
+    for name in ("busy", "other"):
+        with pytest.raises(RefusedError):
+            host.docker.start(name)
+    with host.engine.locked("busy"):
+        host.start_plugin()
+        host.wait(100)
+        assert host.docker.is_running("other")
+    host.wait(1)
+    assert host.docker.is_running("busy")
+
+
+def test_a_stopped_container_returns_to_a_pruned_network_when_its_lock_ends(host):
+    host.launch()
+    for name in ("first", "busy", "last"):
+        host.docker.run(name)
+        host.docker.stop(name)
+    (pruned,) = host.docker.list_networks("weave")
+    with host.engine.locked("busy"):
+        host.docker.prune_networks()
+        host.wait(100)
+        assert pruned["Id"] not in (host.docker.endpoint(name)["NetworkID"] for name in ("first", "last"))
+    host.wait(1)
+    assert host.docker.endpoint("busy")["NetworkID"] != pruned["Id"]
