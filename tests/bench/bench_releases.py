@@ -27,7 +27,7 @@ _COMMANDS: Final = {
 
 
 def collect(release: str, hosts: Hosts) -> list[Row]:
-    """Compare each build with the baseline on its own host."""
+    """Compare each build with the baseline on its own host, and with the other build."""
     new, old = hosts
     new.run(f"mkdir -p {DIRECTORY} && cp -r {REPOSITORY}/weave_cli {DIRECTORY}")
     install_release(old, release)
@@ -52,6 +52,14 @@ def collect(release: str, hosts: Hosts) -> list[Row]:
             )
             for build, label in (("new", "this code"), ("old", release))
         ]
+        rows.append(
+            Row(
+                measure=f"{measure}, this code against {release}",
+                value=spread(samples["new"], "ms"),
+                baseline=spread(samples["old"], "ms"),
+                compared=f"{paired_ratio(samples['new'], samples['old']):.2f}",
+            )
+        )
     return rows
 
 

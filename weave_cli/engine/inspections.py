@@ -17,11 +17,11 @@ from typing import Any, Final, NamedTuple
 from weave_cli.engine.errors import QueryError
 
 #: The next container is inspected after this time, even if the previous one has not responded.
-STAGGER_S: Final = 0.025
+STAGGER_S: Final = 0.015
 #: Most starts and network connects end within this time.
 BUSY_AFTER_S: Final = 1.5
 #: The limit where others are waiting, or where the caller has already waited for another container.
-SHORT_WAIT_S: Final = 0.4
+SHORT_WAIT_S: Final = 0.25
 #: A container is busy only if it takes this many times longer than a request that needs no lock.
 _SLOW_FACTOR: Final = 4
 
