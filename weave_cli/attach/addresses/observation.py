@@ -11,11 +11,17 @@ from weave_cli.attach.addresses.messages import Assignment, Container, Container
 from weave_cli.attach.addresses.table import Key
 from weave_cli.base.errors import UsageError
 from weave_cli.base.names import BRIDGE, HOST_LINK_PREFIX, guest_link, host_link
-from weave_cli.engine.attachments import RUNNING_STATES, list_networks_using, read_resources_in_use
+from weave_cli.engine.attachments import (
+    RUNNING_STATES,
+    list_driver_networks,
+    list_networks_using,
+    read_resources_in_use,
+)
 from weave_cli.engine.client import Docker, read_engine_facts
 from weave_cli.engine.docker_network import DockerNetwork
-from weave_cli.engine.facts import CONTAINER_ID, read_networks, read_row_name
+from weave_cli.engine.facts import CONTAINER_ID, read_row_name
 from weave_cli.engine.lookup import inspect_rows, list_container_rows
+from weave_cli.engine.network_references import list_joined
 from weave_cli.host.devices.bridge_addresses import list_addresses_or_warn
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.net.addresses import Cidr, format_address, is_address6, is_ipv6, parse_address, parse_cidr
@@ -33,16 +39,16 @@ def read_containers(client: Docker, drivers: Collection[str], ids: Collection[st
 
     Unlike `inspect`, this does not block while a container starts.
     """
-    networks = _map_networks(list_networks_using(client, drivers), drivers)
+    networks = _RouterNetworks(list_driver_networks(client), drivers)
     by_id = {
         row["Id"]: Container(
             read_row_name(row),
             _is_running(row),
-            [_read_assignment(row, entry, network) for network, entry in _list_entries(row, networks)],
+            [_read_assignment(row, entry, network) for network, entry in networks.list_entries(row)],
         )
         for row in _list_rows(client, ids)
     }
-    return Containers(by_id, {network.id for network in networks.values()})
+    return Containers(by_id, set(networks.by_id))
 
 
 def read_usage(
@@ -68,9 +74,9 @@ def read_usage(
     if not drivers:
         return replace(usage, on_interfaces=on_interfaces)
     networks = list_networks_using(client, drivers)
-    allocated = _map_networks(networks, drivers)
+    allocated = _RouterNetworks(networks, drivers)
     for row in filter(_is_running, rows):
-        for network, entry in _list_entries(row, allocated):
+        for network, entry in allocated.list_entries(row):
             # Docker lists an endpoint for a moment after it has released the address.
             is_present = network.driver not in drivers or is_connected(entry.get("EndpointID") or "")
             if is_present and entry.get("IPAddress") and (cidr := _read_assignment(row, entry, network).cidr):
@@ -135,21 +141,21 @@ def _is_running(row: Row) -> bool:
     return row.get("State") in ("running", "paused")
 
 
-def _map_networks(networks: Collection[DockerNetwork], drivers: Collection[str]) -> dict[str, DockerNetwork]:
-    """Return the networks whose IPv4 addresses come from this host's router, by ID and by name."""
-    return {
-        key: network
-        for network in networks
-        if network.address_driver in drivers and network.subnet and network.scope != "swarm"
-        for key in (network.id, network.name)
-    }
+class _RouterNetworks:
+    """The networks whose IPv4 addresses come from this host's router."""
 
+    def __init__(self, networks: Collection[DockerNetwork], drivers: Collection[str]) -> None:
+        self._names = {network.id: network.name for network in networks}
+        self.by_id = {
+            network.id: network
+            for network in networks
+            if network.address_driver in drivers and network.subnet and network.scope != "swarm"
+        }
 
-def _list_entries(row: Row, networks: Mapping[str, DockerNetwork]) -> Iterator[tuple[DockerNetwork, Row]]:
-    for name, entry in read_networks(row).items():
-        # Before the first start there is no ID, only the name that the user gave.
-        if network := networks.get(entry.get("NetworkID") or name):
-            yield network, entry
+    def list_entries(self, row: Row) -> Iterator[tuple[DockerNetwork, Row]]:
+        for network_id, entry in list_joined(row, self._names):
+            if network_id in self.by_id:
+                yield self.by_id[network_id], entry
 
 
 def _read_assignment(row: Row, entry: Row, network: DockerNetwork) -> Assignment:

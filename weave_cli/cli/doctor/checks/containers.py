@@ -27,6 +27,7 @@ from weave_cli.engine.attachments import has_endpoint, list_driver_networks
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import RunningContainer, read_endpoints
 from weave_cli.engine.lookup import inspect_network
+from weave_cli.engine.network_references import is_created_on
 from weave_cli.host.devices.guest_mtu import LargerMtu, find_larger_mtus, has_ipv6_address
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.host.netlink.netns import read_interfaces
@@ -218,11 +219,10 @@ def _check_networks(client: Docker) -> Iterator[Finding]:
             if entry.get("NetworkID") in networks
         ]
         is_running = details["State"]["Running"]
-        created_on = details["HostConfig"]["NetworkMode"]
         if is_running:
             connected = {name for name, ids in members.items() if details["Id"] in ids}
         else:
-            connected = {net.name for net in configured if created_on in (net.name, net.id)}
+            connected = {net.name for net in configured if is_created_on(details, net.name)}
         subnets = {net.name: parse_cidr(net.subnet) for net in configured}
         yield from check_overlaps(
             details["Name"].removeprefix("/"), subnets, connected, is_running=is_running

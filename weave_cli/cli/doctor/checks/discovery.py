@@ -109,7 +109,8 @@ def _describe_conflict(conflict: LabelConflict) -> Finding:
         "discovery.conflict",
         f"{containers} define the same Traefik {names or 'router or middleware'} differently",
         why="Traefik drops it, and responds with 404",
-        fix="# deploy the same labels on all hosts, or give one of the definitions another name",
+        fix="# deploy the same labels and Traefik service name on all hosts,"
+        " or give one of the definitions another name",
     )
 
 
