@@ -5,9 +5,6 @@ They change the host's /etc, so a test that uses them ends with `host.replace()`
 
 from __future__ import annotations
 
-import fcntl
-import tempfile
-from pathlib import Path
 from typing import Final
 
 from tests.lab import debian
@@ -37,7 +34,7 @@ SYSTEMCTL: Final = f"""systemctl() {{
 
 
 def install_daemons(host: LabHost) -> None:
-    _unpack()
+    debian.unpack_once(_PACKAGES, _ROOT)
     host.run(f"find {_ROOT} -name '*-linux-gnu' >/etc/ld.so.conf.d/zz-daemons.conf && ldconfig -X -i")
     for user in ("avahi", "sshd", "systemd-resolve"):
         host.run(f"id {user} || useradd --system --no-log-init {user}")
@@ -87,13 +84,3 @@ def start_sshd(host: LabHost, user: str, public_key: str) -> None:
     host.run("cat >/run/sshd_config", stdin="\n".join(settings))
     host.run(f"{_ROOT}/usr/sbin/sshd -f /run/sshd_config -E /run/sshd.log")
     until(lambda: host.run("ss -Hlnt 'sport = 22'"), 20, "sshd listens")
-
-
-def _unpack() -> None:
-    CACHE.mkdir(parents=True, exist_ok=True)
-    with open(f"{_ROOT}.lock", "w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not _ROOT.exists():
-            with tempfile.TemporaryDirectory(dir=CACHE) as work:
-                debian.unpack(_PACKAGES, debian.find_release(), Path(work, "root"), Path(work, "apt"))
-                Path(work, "root").rename(_ROOT)

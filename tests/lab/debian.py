@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import fcntl
 import re
 import subprocess
+import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
@@ -25,6 +27,17 @@ def unpack(packages: Sequence[str], release: str, root: Path, work: Path, *, arc
     root.mkdir()
     for file in files:
         subprocess.run(["dpkg", "-x", file, root], check=True)
+
+
+def unpack_once(packages: Sequence[str], root: Path) -> None:
+    """Unpack packages of this machine's release into a directory that later runs use again."""
+    root.parent.mkdir(parents=True, exist_ok=True)
+    with open(f"{root}.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not root.exists():
+            with tempfile.TemporaryDirectory(dir=root.parent) as work:
+                unpack(packages, find_release(), Path(work, "root"), Path(work, "apt"))
+                Path(work, "root").rename(root)
 
 
 def find_release() -> str:

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import fcntl
 import json
-import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from pathlib import Path
 from typing import Final
 
 from tests.lab import debian
@@ -81,19 +78,9 @@ class Internet:
 
 @contextmanager
 def internet_beside(host: LabHost) -> Iterator[Internet]:
-    _unpack()
+    debian.unpack_once(["pebble"], _ROOT)
     neighbor = host.neighbor(100)
     try:
         yield Internet(neighbor)
     finally:
         neighbor.power_off()
-
-
-def _unpack() -> None:
-    CACHE.mkdir(parents=True, exist_ok=True)
-    with open(f"{_ROOT}.lock", "w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not _ROOT.exists():
-            with tempfile.TemporaryDirectory(dir=CACHE) as work:
-                debian.unpack(["pebble"], debian.find_release(), Path(work, "root"), Path(work, "apt"))
-                Path(work, "root").rename(_ROOT)

@@ -24,6 +24,7 @@ from weave_cli.cli.doctor.checks.devices import check_devices
 from weave_cli.cli.doctor.checks.discovery import check_discovery
 from weave_cli.cli.doctor.checks.exposures import check_exposures
 from weave_cli.cli.doctor.checks.firewall import check_firewall
+from weave_cli.cli.doctor.checks.foreign_addresses import check_foreign_addresses
 from weave_cli.cli.doctor.checks.gateway import check_gateway
 from weave_cli.cli.doctor.checks.host_changes import check_host_changes
 from weave_cli.cli.doctor.checks.ipsec_policy import check_ipsec_policy
@@ -47,7 +48,7 @@ CATEGORIES: Final[Mapping[str, Callable[[CheckContext], Iterable[Finding]]]] = {
     "firewall": lambda context: chain(
         check_firewall(read_firewall(context)), check_unfiltered_bridges(context), check_ipsec_policy(context)
     ),
-    "devices": check_devices,
+    "devices": lambda context: chain(check_devices(context), check_foreign_addresses(context)),
     "access": access.check_access,
     "ranges": host.check_ranges,
     "connections": connections.check_mesh,

@@ -34,7 +34,7 @@ from weave_cli.host.netlink.links import (
 )
 from weave_cli.host.system.sysctls import ensure_exposure_sysctls, set_sysctls
 from weave_cli.net.addresses import Cidr, Cidr6, format_address
-from weave_cli.net.ipv6 import derive_address6
+from weave_cli.net.ipv6 import derive_address6, list_derived_addresses
 from weave_cli.net.networks import EXPOSURE_PREFIX, Network
 
 if TYPE_CHECKING:
@@ -74,7 +74,7 @@ def ensure_exposure_link(wanted: ExposureLink) -> None:
     name = wanted.network.exposure
     port_name = wanted.network.exposure_port
     bridge = get_bridge(wanted.network.bridge)
-    if (old := find_link(name)) and set(list_addresses(old, with_ipv6=True)) != set(wanted.cidrs):
+    if (old := find_link(name)) and _is_outdated(old, wanted):
         remove_link(name)
     if find_link(name) is None:
         with kernel_errors(f"create the veth pair {name}"):
@@ -107,6 +107,13 @@ def ensure_exposure_link(wanted: ExposureLink) -> None:
     if added:
         for cidr in wanted.cidrs:
             remove_unmasqueraded(cidr)
+
+
+def _is_outdated(link: Link, wanted: ExposureLink) -> bool:
+    """Ignore further addresses from other programs, which would add them to a new device as well."""
+    present = set(list_addresses(link, with_ipv6=True))
+    further6 = (cidr for cidr in present.difference(wanted.cidrs) if isinstance(cidr, Cidr6))
+    return not present.issuperset(wanted.cidrs) or bool(list_derived_addresses(further6, [wanted.cidr]))
 
 
 def remove_exposure_links(*, keep: Collection[str]) -> None:

@@ -62,7 +62,7 @@ def check_routes(own: Cidr, device: str) -> None:
 
     Routing rules decide whether other tables apply, so the kernel is asked, once the device is up.
     """
-    inner = [route for route in _list_overlaps(own, device) if route.destination.prefix_len >= own.prefix_len]
+    inner = [route for route in list_overlaps(own, device) if route.destination.prefix_len >= own.prefix_len]
     for route in inner:
         if route.table == MAIN_TABLE:
             raise _overlap_error(own, route)
@@ -88,7 +88,7 @@ def check_connected_subnets(own: Cidr, device: str) -> None:
 
 def list_wider_routes(own: Cidr, device: str) -> list[Route]:
     """Return the routes from which the subnet takes a part, except default routes."""
-    overlaps = (route for route in _list_overlaps(own, device) if not is_default_route(route.destination))
+    overlaps = (route for route in list_overlaps(own, device) if not is_default_route(route.destination))
     return [route for route in overlaps if route.destination.prefix_len < own.prefix_len]
 
 
@@ -102,10 +102,12 @@ def _diversion_error(own: Cidr, chosen: Route | None) -> RouteConflictError:
         message = f"routing table {chosen.table} sends traffic for {own.subnet} to {chosen.device}"
     program = "ip -6" if isinstance(own, Cidr6) else "ip"
     # Without a priority, a rule is placed ahead of the existing ones.
-    return RouteConflictError(message, f"{program} rule add to {own.subnet} lookup main")
+    # systemd-networkd deletes the rules that it has not added, except those of the kernel.
+    return RouteConflictError(message, f"{program} rule add to {own.subnet} lookup main protocol kernel")
 
 
-def _list_overlaps(own: Cidr, device: str) -> Iterator[Route]:
+def list_overlaps(own: Cidr, device: str) -> Iterator[Route]:
+    """Yield the routes that overlap with the subnet, except those on `device` and on the bridge `weave`."""
     with kernel_errors("read the routes"):
         messages = list_objects(GETROUTE, _RTMSG.pack(_family(own), 0, 0, 0, 0))
     for message in messages:

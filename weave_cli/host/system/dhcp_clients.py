@@ -38,6 +38,8 @@ class DhcpClient(NamedTuple):
     service: str
     edit: str
     """A command that excludes our devices in its configuration."""
+    needs_reboot: bool = False
+    """A restart would remove the addresses of other devices, such as Docker's bridges or a VPN."""
 
 
 def warn_about_dhcp_clients(reporter: Reporter) -> None:
@@ -61,7 +63,7 @@ def list_dhcp_clients(veth_prefix: str = "vethw") -> Iterator[DhcpClient]:
         # A group may be repeated, and the last value of a key counts.
         line = quote_argument(f"{_CONNMAN_KEY}={','.join((*prefixes, 'weave', veth_prefix))}")
         edit = rf"mkdir -p /etc/connman && printf '\n[General]\n%s\n' {line} >>{_CONNMAN_FILE}"
-        yield DhcpClient("connman", edit)
+        yield DhcpClient("connman", edit, needs_reboot=True)
 
 
 def _dhcpcd_takes_devices() -> bool:

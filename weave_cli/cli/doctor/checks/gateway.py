@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from ipaddress import IPv4Interface
+from ipaddress import IPv4Interface, ip_network
 
 from weave_cli.base.docker_service import find_docker_service
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
@@ -19,7 +19,7 @@ from weave_cli.host.devices.port_guard import HAIRPIN, ISOLATED, has_flag
 from weave_cli.host.firewall.docker_rules import DOCKER_RULES_LOST, has_lost_docker_rules
 from weave_cli.host.firewall.gateway_isolation import is_isolation_complete
 from weave_cli.host.netlink.interfaces import find_interface_address
-from weave_cli.host.netlink.links import find_link, list_links
+from weave_cli.host.netlink.links import find_link, list_addresses, list_links
 from weave_cli.host.netlink.netns import call_in_namespace, read_guest_addresses
 from weave_cli.host.system.listeners import read_remote_addresses
 from weave_cli.lifecycle.gateway_advice import find_advice
@@ -31,6 +31,7 @@ from weave_cli.lifecycle.operations.gateway_bridge import (
     needs_ipv6,
     read_host_settings,
 )
+from weave_cli.net.addresses import parse_any_cidr
 
 
 def check_gateway(context: CheckContext) -> Iterator[Finding]:
@@ -57,9 +58,31 @@ def check_gateway(context: CheckContext) -> Iterator[Finding]:
                 why="containers of different networks can reach each other; the plugin restores the rules",
                 fix="weave launch --resume",
             )
+        yield from _check_own_address(bridge)
         yield from _check_settings(context.client, bridge)
         yield from _check_published_ports(context.client, endpoints)
         yield from _check_addresses(context.client, endpoints)
+
+
+def _check_own_address(bridge: Facts) -> Iterator[Finding]:
+    """Docker does not restore the addresses that `nmcli networking off`, for example, removes."""
+    link = find_link(DOCKER_GATEWAY_BRIDGE)
+    if link is None:
+        return
+    present = list_addresses(link, with_ipv6=True)
+    commands = [] if link.is_up else [f"ip link set {link.name} up"]
+    for pool in (bridge.get("IPAM") or {}).get("Config") or ():
+        subnet = parse_any_cidr(pool["Subnet"]).subnet
+        if all(cidr.subnet != subnet for cidr in present):
+            gateway = (pool.get("Gateway") or str(ip_network(str(subnet))[1])).partition("/")[0]
+            commands.append(f"ip address add {gateway}/{subnet.prefix_len} dev {link.name}")
+    if commands:
+        yield failure(
+            "gateway.address",
+            f"{link.name} {'has lost its address' if link.is_up else 'is down'}",
+            why="containers reach neither weaveDNS nor the outside; a network manager may be the cause",
+            fix=" && ".join(commands),
+        )
 
 
 def _check_settings(client: Docker, bridge: Facts) -> Iterator[Finding]:
