@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from contextlib import closing, suppress
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from docker import APIClient
 from docker.errors import APIError, DockerException
 
+from tests.lab import used_host
 from weave_cli.base.names import MESH_NETWORK, SHARED_LABEL
 
 if TYPE_CHECKING:
@@ -28,11 +29,26 @@ def connect(host: LabHost) -> APIClient:
     return APIClient(f"unix://{host.outside('/run/docker.sock')}")
 
 
+def list_containers(docker: APIClient) -> list[dict[str, Any]]:
+    """Return the containers that a clean host does not have."""
+    return [row for row in docker.containers(all=True) if row["Names"] != [f"/{used_host.CONTAINER}"]]
+
+
+def list_networks(docker: APIClient) -> list[dict[str, Any]]:
+    """Return the networks that a clean host does not have."""
+    return [row for row in docker.networks(filters={"type": "custom"}) if row["Name"] != used_host.NETWORK]
+
+
+def list_volumes(docker: APIClient) -> list[dict[str, Any]]:
+    """Return the volumes that a clean host does not have."""
+    return [row for row in docker.volumes()["Volumes"] or () if row["Name"] != used_host.VOLUME]
+
+
 def remove_users_objects(host: LabHost) -> None:
     """Remove containers, networks and volumes, except weave's own. Raises DockerException."""
     with closing(connect(host)) as docker:
         _remove_containers(docker, keep=_WEAVE_CONTAINERS)
-        for network in docker.networks(filters={"type": "custom"}):
+        for network in list_networks(docker):
             if (
                 network["Name"] not in (MESH_NETWORK, GATEWAY_NETWORK)
                 and SHARED_LABEL not in network["Labels"]
@@ -57,16 +73,16 @@ def _remove(host: LabHost, docker: APIClient) -> str | None:
     if reset.status != 0:
         return str(reset)
     _remove_containers(docker, keep=set())
-    for network in docker.networks(filters={"type": "custom"}):
+    for network in list_networks(docker):
         docker.remove_network(network["Id"])
-    for volume in docker.volumes()["Volumes"] or ():
+    for volume in list_volumes(docker):
         docker.remove_volume(volume["Name"])
     left = _find(host, docker)
     return f"left behind: {', '.join(left)}" if left else None
 
 
 def _remove_containers(docker: APIClient, keep: set[str]) -> None:
-    for container in docker.containers(all=True):
+    for container in list_containers(docker):
         if keep.isdisjoint(container["Names"]):
             with suppress(APIError):  # with --rm, removal may be in progress
                 docker.remove_container(container["Id"], v=True, force=True)
@@ -74,9 +90,9 @@ def _remove_containers(docker: APIClient, keep: set[str]) -> None:
 
 def _find(host: LabHost, docker: APIClient) -> list[str]:
     return [
-        *(f"container {container['Names']}" for container in docker.containers(all=True)),
-        *(f"volume {volume['Name']}" for volume in docker.volumes()["Volumes"] or ()),
+        *(f"container {container['Names']}" for container in list_containers(docker)),
+        *(f"volume {volume['Name']}" for volume in list_volumes(docker)),
         *(f"plugin {plugin['Name']}" for plugin in docker.plugins()),  # type: ignore[no-untyped-call]
-        *(f"network {network['Name']}" for network in docker.networks(filters={"type": "custom"})),
+        *(f"network {network['Name']}" for network in list_networks(docker)),
         *host.run(_OUTSIDE_OF_DOCKER).splitlines(),
     ]

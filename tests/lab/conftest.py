@@ -39,13 +39,14 @@ class Labs:
         self._lab: Lab | None = None
         self._mesh: Mesh | None = None
 
-    def prepare(self, version: str, kind: MeshKind | None) -> Lab:
+    def prepare(self, version: str, kind: MeshKind | None, *, is_used: bool) -> Lab:
         """Return a lab with this engine, in which weave runs only on the hosts of that kind of mesh."""
         engine = engines.prepare(version)
         if self._lab is None or self._lab.engine != engine:
             self.close()
             self._lab = Lab(engine, image_cache=self._image_cache)
             self._lab.variables = self._variables
+        self._lab.begin_test(is_used=is_used)
         if self._mesh is None or self._mesh.kind != kind:
             self.clean()
             self._mesh = Mesh(self._lab, kind) if kind else None
@@ -131,8 +132,10 @@ def engine(request: pytest.FixtureRequest) -> str:
 def lab(request: pytest.FixtureRequest, engine: str, labs: Labs) -> Iterator[Lab]:
     """The switch and its hosts, which start on first use and are cleaned after the test."""
     kind = next((kind for name, kind in _MESHES.items() if name in request.fixturenames), None)
-    yield labs.prepare(engine, kind)
+    prepared = labs.prepare(engine, kind, is_used=not request.node.get_closest_marker("plain_hosts"))
+    yield prepared
     labs.clean(may_keep_mesh=not request.node.stash.get(_HAS_FAILED, True))
+    prepared.check_operators_things()
 
 
 @pytest.fixture
@@ -181,18 +184,25 @@ def joined_trio(three_hosts: tuple[LabHost, LabHost, LabHost]) -> tuple[LabHost,
 def spare_host(host: LabHost) -> Iterator[LabHost]:
     """A host whose changes a test need not undo, because it is replaced afterwards."""
     yield host
-    host.replace()
+    _check_and_replace(host)
 
 
 @pytest.fixture
 def spare_pair(spare_host: LabHost, lab: Lab) -> Iterator[tuple[LabHost, LabHost]]:
     """Two hosts that are replaced afterwards."""
     yield spare_host, lab.host(2)
-    lab.host(2).replace()
+    _check_and_replace(lab.host(2))
 
 
 @pytest.fixture
 def spare_trio(spare_pair: tuple[LabHost, LabHost], lab: Lab) -> Iterator[tuple[LabHost, LabHost, LabHost]]:
     """Three hosts that are replaced afterwards."""
     yield *spare_pair, lab.host(3)
-    lab.host(3).replace()
+    _check_and_replace(lab.host(3))
+
+
+def _check_and_replace(host: LabHost) -> None:
+    try:
+        host.check_operators_things()
+    finally:
+        host.replace()

@@ -12,8 +12,8 @@ COMMANDS: Final = {
     "route": "ip -4 route show table all; ip -6 route show table all | grep -vE 'fe80:|ff00:|^anycast'",
     "routing rule": "ip -4 rule; ip -6 rule",
     "IPsec policy": "ip xfrm policy",
-    "iptables": "iptables-save | grep -E '^-A|^:[^ ]+ [^A]' | cut -d[ -f1",
-    "ip6tables": "ip6tables-save | grep -E '^-A|^:[^ ]+ [^A]' | cut -d[ -f1",
+    "iptables": "iptables-save | grep -aE '^-A|^:[^ ]+ [^A]' | cut -d[ -f1",
+    "ip6tables": "ip6tables-save | grep -aE '^-A|^:[^ ]+ [^A]' | cut -d[ -f1",
     # As a service, containerd listens on another random port after each restart.
     "listener": "ss -Hlntup | awk '!/containerd/ {print $1, $5}'",
     "sysctl": "cd /proc/sys/net; grep -rs . bridge ipv4/ip_* ipv[46]/conf/{all,default,eth0}; true",

@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from pathlib import Path
 from typing import Final, Protocol
 
-from tests.lab import busybox, cleanup, disks, image_cache, slots
+from tests.lab import busybox, cleanup, disks, image_cache, slots, used_host
 from tests.lab.box import Box
 from tests.lab.engines import Engine
 from tests.lab.shell import CommandError, Result, run_shell
@@ -66,6 +66,7 @@ class LabHost:
         self._daemon: subprocess.Popen[bytes] | None = None
         self._inner: subprocess.Popen[bytes] | None = None
         self._touched = False
+        self._operators_things: used_host.OperatorsThings | None = None
         self.image_cache: Path | None = None
         """Where the hosts of a run share their images. None: a new host has no image of weave."""
         self.at_boot: Callable[[LabHost], None] | None = None
@@ -122,7 +123,8 @@ class LabHost:
         Kills the command and raises CommandError after `timeout` seconds.
         """
         self._touched = True
-        return run_shell(self._box.entry(), self.name, command, env=self._env, timeout=timeout, stdin=stdin)
+        env = self._env | used_host.VARIABLES if self._operators_things else self._env
+        return run_shell(self._box.entry(), self.name, command, env=env, timeout=timeout, stdin=stdin)
 
     def run(self, command: str, *, timeout: float = 60, stdin: str = "") -> str:
         """Run a command that must succeed and return its stdout, right-stripped. Raises CommandError."""
@@ -210,6 +212,8 @@ class LabHost:
         """Switch the host on and start its engine."""
         self._box.switch_on()
         self.set_bridge_filter(self.engine.filters_bridges)
+        if self._operators_things is not None:
+            self._operators_things.add_to_kernel()
         if self.at_boot is not None:
             self.at_boot(self)
         self.start_engine()
@@ -218,6 +222,28 @@ class LabHost:
         """Act as if br_netfilter were loaded or not, until the next boot or the end of the test."""
         settings = (f"net.bridge.bridge-nf-call-{kind}tables={is_on:d}" for kind in ("arp", "ip", "ip6"))
         subprocess.run([*self.entry(), "sysctl", "-qew", *settings], check=True)
+
+    def set_used(self, is_used: bool) -> None:
+        """Add or remove the operator's things of used_host.py. The engine must run."""
+        if is_used and self._operators_things is None:
+            self._operators_things = used_host.OperatorsThings(self)
+        elif not is_used and self._operators_things is not None:
+            self._operators_things.remove()
+            self._operators_things = None
+
+    def check_operators_things(self) -> None:
+        """Raise AssertionError if they have changed. They are then removed, so that later tests pass."""
+        if self._operators_things is None or not self.is_on or not self._answers():
+            return
+        was_touched = self._touched
+        changes = self._operators_things.list_changes()
+        self._touched = was_touched
+        if changes:
+            self.set_used(False)
+            raise AssertionError(
+                f"the operator's things on {self.name} have changed: {changes}."
+                " If the test itself does that, mark it `plain_hosts`."
+            )
 
     def install(self) -> None:
         """Boot an empty disk for the first time and add the image `busybox:latest`."""
@@ -248,10 +274,12 @@ class LabHost:
 
     def replace(self) -> None:
         """Replace this host with a new one that has an empty disk."""
+        was_used = self._operators_things is not None
         self.power_off()
-        self.at_boot = self.engine_keeper = None
+        self.at_boot = self.engine_keeper = self._operators_things = None
         self._box.erase()
         self.install()
+        self.set_used(was_used)
 
     def engine_log(self, lines: int = 30) -> str:
         """The end of the engine's log."""
@@ -324,6 +352,8 @@ class Lab:
         self.engine = engine
         self.slot = slots.claim()
         self._hosts: dict[int, LabHost] = {}
+        self._is_used = False
+        self._in_test: set[LabHost] = set()
         self.variables: dict[str, str] = {}  # added to the environment of new hosts
         try:
             self.switch = Switch(self.slot.prefix, subnet or self.slot.subnet, mtu)
@@ -349,7 +379,22 @@ class Lab:
                 new_host.power_off()
                 raise
             self._hosts[number] = new_host
-        return self._hosts[number]
+        host = self._hosts[number]
+        if host not in self._in_test:
+            self._in_test.add(host)
+            host.set_used(self._is_used)
+        return host
+
+    def begin_test(self, *, is_used: bool) -> None:
+        """Choose whether the hosts that `host` returns from now on are used or plain ones."""
+        self._is_used = is_used
+        self._in_test.clear()
+
+    def check_operators_things(self) -> None:
+        """Check each host of the test, even if the first has changed. Raises AssertionError."""
+        with contextlib.ExitStack() as checks:
+            for host in self._in_test:
+                checks.callback(host.check_operators_things)
 
     def hosts(self, count: int) -> list[LabHost]:
         """The first `count` hosts."""

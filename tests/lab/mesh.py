@@ -73,8 +73,10 @@ def _read_host(host: LabHost) -> dict[str, Any]:
     assert {"IPAM", "DNS", "Plugin", "Proxy"} <= report.keys()
     router = report["Router"]
     with closing(cleanup.connect(host)) as docker:
-        containers = {(row["Names"][0], row["Command"], row["State"]) for row in docker.containers(all=True)}
-        networks = {row["Name"] for row in docker.networks()} - {cleanup.GATEWAY_NETWORK}
+        containers = {
+            (row["Names"][0], row["Command"], row["State"]) for row in cleanup.list_containers(docker)
+        }
+        networks = {row["Name"] for row in cleanup.list_networks(docker)} - {cleanup.GATEWAY_NETWORK}
     return {
         "containers": containers,
         "networks": networks,

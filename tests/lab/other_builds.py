@@ -15,6 +15,7 @@ OTHER = f"PYTHONPATH={DIRECTORY} python -m weave_cli"
 
 
 def install_release(host, commit, directory=DIRECTORY):
+    host.set_used(False)  # releases before 0.10.1 misread a used host, or crash on it
     host.run(f"mkdir -p {directory} && cp -a {_prepare(commit)}/weave_cli {directory}")
 
 

@@ -69,6 +69,7 @@ def deployment(lab: Lab, config: Configuration) -> Iterator[Deployment]:
     ],
     indirect=["engine"],
 )
+@pytest.mark.plain_hosts
 def test_features_work_together_and_survive_restarts(deployment: Deployment) -> None:
     members = deployment.members
     for host in members:

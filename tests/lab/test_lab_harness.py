@@ -47,6 +47,14 @@ def test_a_host_with_an_old_engine_filters_bridges(host: LabHost) -> None:
     assert _read_bridge_filter(host) == ["1", "1"]
 
 
+def test_changes_to_the_operators_things_are_noticed(host: LabHost) -> None:
+    host.check_operators_things()
+    host.run("iptables -D DOCKER-USER-WAN 2 && ip route flush table 77 && docker container prune -f")
+    host.run("docker network rm weave_default && docker volume rm weave_data")
+    with pytest.raises(AssertionError, match=r"-j DROP.*container.*table 77.*notes.*network weave_default"):
+        host.check_operators_things()
+
+
 def test_an_engine_may_be_in_a_directory() -> None:
     known = engines.prepare(engines.DEFAULT)
     assert engines.prepare(str(Path(known.path[0]).parents[1])).version == known.version
@@ -114,6 +122,7 @@ def test_one_udp_port_can_be_blocked(lab: Lab, two_hosts: TwoHosts) -> None:
     assert other.run("cat /tmp/5000") == "bound"
 
 
+@pytest.mark.plain_hosts
 def test_a_power_cut_ends_everything_and_keeps_the_disk(host: LabHost) -> None:
     identity = host.run("cat /etc/machine-id")
     host.run("docker run -d --init --name kept --restart=always busybox sleep 1d")
@@ -139,6 +148,7 @@ def test_rebooted_host_keeps_its_mac_address(two_hosts: TwoHosts) -> None:
     assert reaches(host1, other)
 
 
+@pytest.mark.plain_hosts
 def test_a_killed_engine_leaves_its_containers(host: LabHost) -> None:
     container = host.run("docker run -d --init --name kept busybox sleep 1d")
     host.kill_engine()

@@ -44,6 +44,7 @@ def diagnose(host):
 
 @pytest.mark.acts("create or replace `docker_gwbridge`")
 @pytest.mark.refrains("create or replace `docker_gwbridge`")
+@pytest.mark.plain_hosts
 def test_the_bridge_has_the_hosts_settings_also_after_a_prune(lab, spare_host):
     host = spare_host
     configure(host, _ON_LOOPBACK)

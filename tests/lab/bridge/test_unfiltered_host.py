@@ -38,6 +38,7 @@ def check_dnat(host, server):
 
 @covers("firewall.unfiltered")
 @pytest.mark.guarantees("IP packets to another container on `docker_gwbridge`")
+@pytest.mark.plain_hosts
 def test_translation_isolation_and_the_operators_rules(spare_host):
     host = spare_host
     host.set_bridge_filter(False)

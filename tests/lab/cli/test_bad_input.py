@@ -161,8 +161,8 @@ def _check_logged_reasons(host: LabHost) -> None:
 
 def _assert_no_leftovers(host: LabHost) -> None:
     with closing(cleanup.connect(host)) as docker:
-        assert not docker.containers(all=True) and not docker.volumes()["Volumes"]
-        assert not docker.networks(filters={"type": "custom"})
+        assert not cleanup.list_containers(docker) and not cleanup.list_volumes(docker)
+        assert not cleanup.list_networks(docker)
     assert host.run(_LEFTOVERS) == ""
 
 

@@ -64,6 +64,7 @@ def test_concurrent_attach_gives_each_container_one_address(launched_host: LabHo
 
 
 @pytest.mark.night
+@pytest.mark.plain_hosts
 def test_launch_stop_and_reset_wait_for_each_other(host: LabHost) -> None:
     host.run("weave setup", timeout=120)
     results = at_once(*[lambda: host.sh("weave launch", timeout=120)] * 2)

@@ -11,6 +11,7 @@ from tests.lab.operations import start, wait_for_connections
 from weave_cli import __version__
 
 
+@pytest.mark.plain_hosts
 def test_variables_set_names_addresses_and_limits(host: LabHost) -> None:
     host.run("docker network create -o com.docker.network.bridge.name=other --subnet 10.77.0.0/24 other")
     variables = (

@@ -128,6 +128,7 @@ def shells(two_hosts: tuple[LabHost, LabHost], terminals: ExitStack) -> dict[str
 
 
 @pytest.mark.timeout(900)
+@pytest.mark.plain_hosts
 def test_the_tutorial_works_as_written(
     two_hosts: tuple[LabHost, LabHost], shells: dict[str, Terminal], terminals: ExitStack
 ) -> None:

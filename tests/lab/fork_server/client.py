@@ -11,7 +11,8 @@ import sys
 if __name__ == "__main__":
     connection = _socket.socket(_socket.AF_UNIX)
     connection.connect(sys.argv[1])
-    connection.sendall(marshal.dumps((sys.argv[2:], posix.environ, posix.getcwd(), posix.umask(0))))
+    umask = posix.umask(0) | int(posix.environ.get(b"FORK_UMASK", b"0"), 8)
+    connection.sendall(marshal.dumps((sys.argv[2:], posix.environ, posix.getcwd(), umask)))
     streams = b"".join(number.to_bytes(4, sys.byteorder) for number in range(3))
     connection.sendmsg([b"\0"], [(_socket.SOL_SOCKET, _socket.SCM_RIGHTS, streams)])
     (status,) = connection.recv(1)

@@ -2,12 +2,14 @@
 
 import re
 
+from tests.lab import used_host
+
 #: Docker logs each retry of a call to a missing plugin, for 15 s.
 _RETRY = re.compile("Unable to (?:locate|connect to) plugin")
 _LEFTOVERS = {
     "containers": "docker ps -aq --filter label=works.weave",
     "networks": "docker network ls -q --filter driver=weavemesh --filter driver=weave",
-    "volumes": "docker volume ls -q",
+    "volumes": f"docker volume ls -q | grep -vx {used_host.VOLUME}",
     "devices": "ip -o link | grep -E ': (weave|vethw)'",
     "rules": "(iptables-nft-save; iptables-legacy-save) 2>/dev/null | grep -i weave",
     "sockets": "ls /run/docker/plugins | grep weave",

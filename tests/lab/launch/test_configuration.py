@@ -18,6 +18,7 @@ _VARIABLES = (
 )
 
 
+@pytest.mark.plain_hosts
 def test_resume_and_relaunch_keep_everything_that_is_not_named(host):
     with host.terminal(f"{_VARIABLES} weave launch {write_password(host, 's3cret')} {_OPTIONS}") as terminal:
         terminal.wait_for("Running router, plugin, proxy; encrypted; 1 host.")
@@ -53,6 +54,7 @@ def check_rollback(host):
     wait_for_ping(host, "second", target)
 
 
+@pytest.mark.plain_hosts
 def test_a_member_stays_in_its_mesh_until_it_is_revoked(two_hosts):
     one, two = two_hosts
     one.run("WEAVE_PASSWORD=abc weave launch-router --encrypt --port 7000 --dns-domain corp.internal")

@@ -26,6 +26,7 @@ def mapping(spare_host: LabHost) -> LabHost:
 
 
 @pytest.mark.night
+@pytest.mark.plain_hosts
 def test_containers_with_mapped_users_get_their_network(mapping: LabHost) -> None:
     mapping.run("WEAVE_PASSWORD=corr3ct-h0rse weave launch", timeout=200)
     assert "enabled" in mapping.run("weave status | grep Encryption")

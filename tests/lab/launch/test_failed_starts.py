@@ -68,6 +68,7 @@ def test_a_script_stops_and_starts_all_containers(host):
 
 
 @pytest.mark.night
+@pytest.mark.plain_hosts
 def test_a_job_does_not_run_again_after_a_prune(host):
     run(host, "weave launch --proxy=false")
     run(host, "docker run --name job --net weave busybox echo ran")

@@ -39,6 +39,7 @@ def test_status_and_doctor_show_what_is_pending(host):
         assert terminal.wait_for_end() == 1
 
 
+@pytest.mark.plain_hosts
 def test_reset_uses_the_stored_name_and_its_advice_keeps_the_secret(host):
     host.run("WEAVE_CONTAINER_NAME=mesh weave launch --encrypt --proxy=false", timeout=LIMIT_S)
     secret = host.run(f"grep password {CONFIG}/config.json")

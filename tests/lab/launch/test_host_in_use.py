@@ -126,6 +126,7 @@ def follow_tutorial(hosts):
 
 
 @pytest.mark.timeout(1200)
+@pytest.mark.plain_hosts
 def test_a_host_in_use_keeps_working(spare_pair):
     home, server = spare_pair
     set_up_home(home)

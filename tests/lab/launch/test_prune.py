@@ -27,6 +27,7 @@ def read_endpoint(host, container):
 
 @on_engines("28.5", night=("20.10",))
 @pytest.mark.acts("reconnect a stopped container", "create the network `weave`")
+@pytest.mark.plain_hosts
 def test_pruned_networks_come_back_with_their_stopped_containers(launched_host, engine):
     """Docker prunes a network although stopped containers belong to it."""
     host, is_recent = launched_host, engine == "28.5"
@@ -59,6 +60,7 @@ def test_pruned_networks_come_back_with_their_stopped_containers(launched_host, 
 
 
 @pytest.mark.refrains("create the network `weave`")
+@pytest.mark.plain_hosts
 def test_explicitly_removed_network_is_recreated_only_at_plugin_start(launched_host):
     host = launched_host
     host.run("docker network rm weave && docker container prune -f")

@@ -31,6 +31,7 @@ def restart_router(host: LabHost) -> None:
     until(lambda: host.sh("weave status").status == 0, 60, "the router is back")
 
 
+@pytest.mark.plain_hosts
 def test_relaunch_keeps_peers_and_name_as_requested(two_hosts: TwoHosts) -> None:
     host1, host2 = two_hosts
     host1.run("weave launch --init-peer-count=1 --ipalloc-range=10.2.0.0/16 $HOST1 $HOST2", timeout=120)

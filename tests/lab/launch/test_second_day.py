@@ -13,6 +13,7 @@ _LIST_STATE = "docker ps -aq; docker network ls -q; ls /run/docker/plugins"
 
 @pytest.mark.smoke
 @pytest.mark.full
+@pytest.mark.plain_hosts
 def test_a_member_is_stopped_resumed_relaunched_and_reset(joined_pair):
     server, home = joined_pair
     run(home, "weave network wait shop")

@@ -51,6 +51,7 @@ def test_rootless_docker_and_podman_are_refused_in_one_line(spare_host: LabHost,
 
 
 @covers("docker.pools")
+@pytest.mark.plain_hosts
 def test_a_pool_in_the_range_is_refused_and_the_fix_works(spare_host: LabHost) -> None:
     host = spare_host
     host.sh("docker network rm docker_gwbridge")  # an earlier test may have left it

@@ -220,6 +220,7 @@ def test_the_rules_of_ufw_apply_but_not_its_defaults(site):
 
 
 @pytest.mark.night
+@pytest.mark.plain_hosts
 def test_a_reload_of_nftables_is_repaired_or_explained(lab, two_hosts):
     host, client = two_hosts
     lab.set_families(host, *FAMILIES)

@@ -66,6 +66,7 @@ def assert_untouched(host: LabHost) -> None:
 @pytest.mark.guarantees(
     "they then appear in `weave status members`, and can be revoked", "Let `--encrypt` generate the secret"
 )
+@pytest.mark.plain_hosts
 def test_hosts_join_with_a_token_and_one_is_revoked(lab: Lab, family: int) -> None:
     one, *others = three_hosts = lab.hosts(3)
     for host in three_hosts:
@@ -160,6 +161,7 @@ def test_hosts_join_with_a_token_and_one_is_revoked(lab: Lab, family: int) -> No
 
 
 @pytest.mark.night
+@pytest.mark.plain_hosts
 def test_a_plain_network_is_encrypted_and_a_failed_join_is_rolled_back(lab: Lab) -> None:
     one, two, three = lab.hosts(3)
     one.run("weave launch", timeout=120)

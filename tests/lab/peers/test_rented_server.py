@@ -87,6 +87,7 @@ def test_server_joins_by_name_after_an_interrupted_wait(
 
 @pytest.mark.night
 @pytest.mark.timeout(600)
+@pytest.mark.plain_hosts
 def test_join_is_repeated_once_udp_is_open(lab: Lab, three_hosts: tuple[LabHost, ...], hide: Hide) -> None:
     server, home, second = three_hosts
     for host in (home, second):
@@ -112,6 +113,7 @@ def test_join_is_repeated_once_udp_is_open(lab: Lab, three_hosts: tuple[LabHost,
 
 
 @pytest.mark.night
+@pytest.mark.plain_hosts
 def test_server_is_reinstalled_at_the_same_address(two_hosts: tuple[LabHost, LabHost], hide: Hide) -> None:
     server, home = two_hosts
     hide(home, server)

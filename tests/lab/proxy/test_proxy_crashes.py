@@ -40,6 +40,7 @@ _CONNECTION_ERROR: Final = re.compile(
 
 
 @pytest.mark.night
+@pytest.mark.plain_hosts
 def test_a_proxy_that_dies_during_many_runs_leaves_none_half_attached(host: LabHost) -> None:
     host.run("weave launch-router --ipalloc-range=10.32.0.0/16", timeout=120)
     host.run("weave launch-proxy", timeout=120)

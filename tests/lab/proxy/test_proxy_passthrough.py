@@ -38,6 +38,7 @@ def run_calls(host: LabHost, where: str) -> list[str]:
 # Only the older client can build with BuildKit without a further program.
 @pytest.mark.night
 @on_engines("28.5", "20.10")
+@pytest.mark.plain_hosts
 def test_calls_are_the_same_with_the_proxy_and_without(host: LabHost) -> None:
     host.run("weave launch-proxy", timeout=120)
     outputs = zip(CALLS, run_calls(host, _DIRECT), run_calls(host, _PROXY), strict=True)

@@ -22,6 +22,7 @@ _PROXY: Final = f"docker -H tcp://127.0.0.1:12376 --tlsverify --tlscacert {_TLS_
 _CERTIFICATE: Final = f"--tlscert {_TLS_DIR}/client-cert.pem --tlskey {_TLS_DIR}/client-key.pem"
 
 
+@pytest.mark.plain_hosts
 def test_proxy_listens_on_the_given_addresses_and_cleans_up(host: LabHost) -> None:
     host.run(MAKE_CERTIFICATES.format(where=_TLS_DIR, ip="127.0.0.1"))
     options = " ".join(f"--{option}={path}" for option, path in _FILES.items())
