@@ -68,6 +68,14 @@ def test_failures_are_detected_and_the_suggested_fixes_work(joined_pair):
     assert targets == [("", "", 6), ("host2", "", 6), ("host2", "shop", 5)]
 
 
+def test_connectivity_with_a_wildcard_dns_listener_and_a_missing_host_that_dials_in(two_hosts):
+    server, home = two_hosts
+    server.run("weave launch --no-discovery --dns-listen-address 0.0.0.0:53", timeout=LIMIT_S)
+    home.run("weave launch-router --wait $HOST1 && weave expose && weave stop-router", timeout=LIMIT_S)
+    until(lambda: "Missing hosts" in server.run("weave status topology"), 30, "host2 is missing")
+    assert list_lossy_legs(server) == [("host2", "router-router")]
+
+
 def check_healthy_output(host):
     assert list_failures(host) == {}
     for command, is_listed in (("doctor", False), ("doctor --verbose", True), ("doctor | cat", True)):

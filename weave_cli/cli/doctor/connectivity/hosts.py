@@ -9,6 +9,7 @@ from typing import Final
 from weave_cli.base.errors import UsageError
 from weave_cli.base.host_port import host_of
 from weave_cli.router_api.report.connections import is_needed, is_self
+from weave_cli.router_api.report.host_states import Host, list_hosts
 from weave_cli.router_api.report.reports import Report
 
 #: States of targets without a working connection.
@@ -19,7 +20,8 @@ _DOWN: Final = ("failed", "retrying", "connecting", "waiting")
 class Hosts:
     """The hosts selected for a connectivity test.
 
-    `names` are the peers to test; `down` maps the addresses of unconnected targets to the reason.
+    `names` are the peers to test; `down` has the reason for each missing host, by the address that this
+    host dials, or else by nickname.
     """
 
     names: frozenset[str]
@@ -38,16 +40,18 @@ def choose_hosts(report: Report, requested: Sequence[str]) -> Hosts:
         for connection in router["Connections"]
         if connection["State"] in _DOWN and is_needed(connection)
     }
+    # A host behind NAT is no target. Any machine can be refused, so a refusal alone does not count.
+    absent = [host for host in list_hosts(report) if not host.is_in_mesh and (host.owned or host.is_silent)]
     if not requested:
+        down |= {host.label: host.reason for host in absent if not host.is_dialled}
         return Hosts(names=frozenset(others), down=down)
     own_addresses = [connection["Address"] for connection in router["Connections"] if is_self(connection)]
     own = {router["Name"], router["NickName"], *own_addresses, *map(host_of, own_addresses)}
     names = set[str]()
-    addresses = set[str]()
+    failed: dict[str, str] = {}
     unknown = []
     for host in requested:
         named = {name for name, nickname in others.items() if host.lower() == name or host == nickname}
-        dialled = {address for address in down if host in (address, host_of(address))}
         named |= {
             remote["Name"]
             for peer in router["Peers"]
@@ -55,14 +59,21 @@ def choose_hosts(report: Report, requested: Sequence[str]) -> Hosts:
             for remote in peer["Connections"] or ()
             if host in (remote["Address"], host_of(remote["Address"]))
         }
-        if not named and not dialled and host not in own:
-            unknown.append(host)
+        missing = {address: why for address, why in down.items() if host in (address, host_of(address))}
+        if not named and not missing and host not in own:
+            missing = {other.label: other.reason for other in absent if _is_called(other, host)}
+            if not missing:
+                unknown.append(host)
         names |= named
-        addresses |= dialled
+        failed |= missing
     if unknown:
         known = sorted(nickname or name for name, nickname in others.items()) + sorted(down)
         raise UsageError(
             f"unknown host: {', '.join(unknown)}",
             hint=f"Hosts in the mesh: {', '.join(known) or 'this host only'}.",
         )
-    return Hosts(names=frozenset(names), down={key: why for key, why in down.items() if key in addresses})
+    return Hosts(names=frozenset(names), down=failed)
+
+
+def _is_called(host: Host, name: str) -> bool:
+    return name.lower() == host.key or name in (host.label, host.address)

@@ -7,10 +7,10 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
+from weave_cli.attach.dns import get_dns_address
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.base.escaping import escape_line, quote_word
-from weave_cli.base.host_port import host_of
 from weave_cli.base.json_values import Json, JsonError
 from weave_cli.base.lock import CONNECTIVITY_TEST, owner_lock
 from weave_cli.base.names import image_name
@@ -85,7 +85,7 @@ def run_test(
     dns = None
     if "DNS" in report:
         domain = report["DNS"]["Domain"]
-        dns = host_of(report["DNS"]["Address"])
+        dns = get_dns_address(settings)
     with owner_lock(CONNECTIVITY_TEST, reporter):
         leftovers = remove_test_containers(client)
         if leftovers:
@@ -126,9 +126,9 @@ def _test_all(
                 offers += _read_offers(response)
         targets += (offer for offer in offers if isinstance(offer, _Target))
         yield from (offer for offer in offers if isinstance(offer, TargetResult))
-    for address, why in hosts.down.items():
-        reason = f"no connection to {address}: {why}"
-        yield _unreached(address, "router-router", reason, fix="weave doctor; weave status connections")
+    for host, why in hosts.down.items():
+        reason = f"no connection to {host}: {why}"
+        yield _unreached(host, "router-router", reason, fix="weave doctor; weave status connections")
     server = dns and (dns if pair.plugin_error else _DOCKER_DNS)
     for own, local in zip(pair.first.addresses, pair.second.addresses, strict=False):
         family = [target for target in targets if is_ipv6(target.address) == is_ipv6(own)]

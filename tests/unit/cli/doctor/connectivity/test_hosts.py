@@ -5,32 +5,19 @@ from typing import Any
 import click
 import pytest
 
+from tests.fakes.mesh_reports import absent_host_report, mesh_report, name_of
 from weave_cli.base.errors import UsageError
 from weave_cli.cli.doctor.connectivity.command import connectivity
 from weave_cli.cli.doctor.connectivity.hosts import choose_hosts
 
-_ONE, _TWO, _THREE = (f"7a:00:00:00:00:0{number}" for number in (1, 2, 3))
+_TWO, _THREE = name_of(2), name_of(3)
 
 
 def _report() -> Any:
     """Host 1 is connected to host 2, which leads to host 3; 10.0.0.4 refuses connections."""
-    connection = {"Name": _TWO, "NickName": "host2", "Address": "10.0.0.2:6783"}
-    return {
-        "Router": {
-            "Name": _ONE,
-            "NickName": "host1",
-            "Peers": [
-                {"Name": _ONE, "NickName": "host1", "Connections": [connection]},
-                {"Name": _TWO, "NickName": "host2", "Connections": None},
-                {"Name": _THREE, "NickName": "host3", "Connections": None},
-            ],
-            "Connections": [
-                {"Address": "10.0.0.2:6783", "State": "established", "Info": ""},
-                {"Address": "10.0.0.4:6783", "State": "failed", "Info": "connection refused"},
-                {"Address": "10.0.0.1:6783", "State": "failed", "Info": "cannot connect to ourself"},
-            ],
-        }
-    }
+    report = mesh_report(3, is_line=True, dead_targets=["10.0.0.4:6783", "10.0.0.1:6783"])
+    report["Router"]["Connections"][-1]["Info"] = "cannot connect to ourself"
+    return report
 
 
 @pytest.mark.parametrize(
@@ -50,6 +37,24 @@ def _report() -> Any:
 def test_hosts_are_named_by_nickname_name_or_address(requested: str, names: set[str], down: set[str]) -> None:
     chosen = choose_hosts(_report(), requested.split())
     assert (set(chosen.names), set(chosen.down)) == (names, down)
+
+
+@pytest.mark.parametrize("requested", ["", "host7", "10.0.0.7", "7A:42:00:00:FF:FF"])
+def test_missing_host_fails_once_whichever_side_dials(requested: str) -> None:
+    assert choose_hosts(absent_host_report(), requested.split()).down == {
+        "host7": "it does not try to connect"
+    }
+    assert len(choose_hosts(absent_host_report(info="connection refused"), requested.split()).down) == 1
+
+
+def test_missing_host_does_not_fail_the_test_of_another() -> None:
+    assert not choose_hosts(absent_host_report(address="10.0.0.2"), ["host2", "10.0.0.2"]).down
+
+
+def test_refused_machine_that_was_never_a_peer_is_not_tested() -> None:
+    report: Any = mesh_report(2)
+    report["Router"]["RefusedHosts"] = [{"Address": "10.0.0.9", "Seconds": 60, "Refusal": "wrong password"}]
+    assert not choose_hosts(report, ()).down
 
 
 def test_error_for_unknown_hosts_lists_the_known_ones() -> None:
