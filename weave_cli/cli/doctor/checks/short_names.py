@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import ipaddress
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
 from typing import Final
 
 from weave_cli.cli.doctor.checks.docker_dns import list_values
@@ -88,8 +90,16 @@ def find_unresolved(
     resolves: whether a server knows a name, if the container asks it.
     """
     suffixes = ["", *(f".{domain}" for domain in list_values(resolv_conf, "search") if domain != ".")]
-    for server in list_values(resolv_conf, "nameserver")[:1]:
+    if server := _find_first_server(resolv_conf):
         for name in sorted(needed):
             if not any(resolves(server, name + suffix) for suffix in suffixes):
                 return name
+    return None
+
+
+def _find_first_server(resolv_conf: str) -> str | None:
+    """Like the C library, skip entries that are not addresses. The container can write this file."""
+    for text in list_values(resolv_conf, "nameserver"):
+        with suppress(ValueError):
+            return str(ipaddress.ip_address(text))
     return None

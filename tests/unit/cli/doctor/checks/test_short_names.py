@@ -52,6 +52,13 @@ def test_name_that_resolves_anyway(resolved):
     assert find_unresolved({"store"}, _RESOLV_CONF, lambda _, name: name == resolved) is None
 
 
+@pytest.mark.parametrize("invalid", ["192.168..1", "dns.invalid"])
+def test_invalid_name_server_is_skipped(invalid):
+    query = Mock(return_value=True)
+    assert find_unresolved({"store"}, f"nameserver {invalid}\n{_RESOLV_CONF}", query) is None
+    query.assert_called_once_with("127.0.0.11", "store")
+
+
 def test_remote_names_are_on_a_shared_network_and_have_no_local_replica_or_stopped_service():
     known = [
         ContainerRecord(key, key, endpoints=(EndpointRecord(net, net, (1,), (name,)),), project=project)
