@@ -130,7 +130,7 @@ def list_hosts(report: Report) -> list[Host]:
 def natural_key(text: str) -> list[tuple[bool, int, str]]:
     """Sort key that puts host2 before host10."""
     parts = re.findall(r"[0-9]{1,9}|[^0-9]+|[0-9]", text)
-    return [(not part.isdigit(), int(part) if part.isdigit() else 0, part) for part in parts]
+    return [(not part.isdecimal(), int(part) if part.isdecimal() else 0, part) for part in parts]
 
 
 def _assess(evidence: Evidence, report: Report) -> Host:
