@@ -46,7 +46,7 @@ def find_leftovers(
             yield warning(
                 "leftovers.pair",
                 f"network device {link.name} belongs to a process that has exited",
-                why="left by an interrupted command; harmless unless many accumulate",
+                why="if a container shared that process's network, it may now have a duplicate address",
                 fix=f"ip link del {quote_word(link.name)}",
             )
         elif link.name == "datapath" or link.name.startswith("vethwe-"):
