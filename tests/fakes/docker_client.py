@@ -53,9 +53,8 @@ class _Api:
         return iter(self.engine.past_events)
 
     def containers(self, *, all: bool, filters: Mapping[str, list[str]] | None = None, limit: int = 0) -> Any:  # noqa: A002
-        query = urlencode({"all": int(all), "filters": json.dumps(filters or {})})
-        rows = self.engine.read(f"/containers/json?{query}")
-        return rows[-limit:] if limit else rows
+        query = urlencode({"all": int(all), "limit": limit, "filters": json.dumps(filters or {})})
+        return self.engine.read(f"/containers/json?{query}")
 
     def inspect_container(self, key: str) -> Any:
         if not key:

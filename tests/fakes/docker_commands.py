@@ -28,12 +28,13 @@ async def send_request(path, method, target, body=None):
 class DockerCommands:
     """Each method raises RefusedError with Docker's message. `complete` runs a coroutine to its end."""
 
-    def __init__(self, path, complete):
+    def __init__(self, path, complete, api_version="1.44"):
+        self._api_version = api_version
         self._path = path
         self._complete = complete
 
     async def send(self, method, target, body=None):
-        status, data = await send_request(self._path, method, f"/v1.44{target}", body)
+        status, data = await send_request(self._path, method, f"/v{self._api_version}{target}", body)
         if status >= 400:
             raise RefusedError(status, json.loads(data)["message"])
         return json.loads(data) if data else None

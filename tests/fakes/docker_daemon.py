@@ -1,7 +1,8 @@
 """A `FakeEngine` that acts as Docker 28.5 does: it calls network plugins, writes files and reports events.
 
-docker_server.py serves it. tests/lab/plugin/test_fake_docker.py compares it with a real engine.
-Unlike that, it knows only IPv4, does not wait for a missing plugin, and applies no restart policy.
+docker_server.py serves it. In tests/lab/plugin, test_fake_docker.py and test_engine_contract.py compare it
+with real engines. Set `info["ServerVersion"]` for the differences of Docker 20.10.
+Unlike them, it knows only IPv4, does not wait for a missing plugin, and applies no restart policy.
 """
 
 import asyncio
@@ -15,9 +16,10 @@ from datetime import UTC, datetime
 from ipaddress import IPv4Network
 from urllib.parse import quote
 
+from docker.errors import APIError, NotFound
+
 from tests.fakes.docker_commands import RefusedError, send_request
 from tests.fakes.docker_engine import FakeContainer, FakeEngine, FakeImage
-from weave_cli.base.settings import is_older
 
 _BUILT_IN = ("bridge", "macvlan", "null", "default")
 _GATEWAY = "docker_gwbridge"
@@ -31,7 +33,7 @@ MAX_EVENTS = 256
 @dataclass
 class _Container(FakeContainer):
     networks: dict = field(default_factory=dict)
-    """Docker's EndpointSettings by network name."""
+    """Docker's EndpointSettings by network name, or by the ID that the user gave."""
     stale_networks: dict | None = None
     """What the list of containers shows after a failed Join, until the next start."""
     exit_status: int = 0
@@ -87,7 +89,9 @@ class DockerDaemon(FakeEngine):
 
     async def _add_network(self, body):
         name, driver = body["Name"], body.get("Driver") or "bridge"
-        is_checked = body.get("CheckDuplicate") or not is_older(self.info["ServerVersion"], "25.0")
+        if name in ("bridge", "host", "none", "default"):
+            raise RefusedError(403, f"operation is not permitted on predefined {name} network")
+        is_checked = body.get("CheckDuplicate") or not self.is_before_25
         if is_checked and any(row["Name"] == name for row in self.network_rows):
             raise RefusedError(409, f"network with name {name} already exists")
         ipam = body.get("IPAM") or {}
@@ -155,6 +159,10 @@ class DockerDaemon(FakeEngine):
     async def connect(self, key, container, settings):
         row = self._get_row(key)
         async with self.holding(container):
+            if container.id in self._endpoints[row["Id"]]:
+                raise RefusedError(
+                    403, f"endpoint with name {container.name} already exists in network {key}"
+                )
             container.networks[row["Name"]] = {"NetworkID": "", **_UNCONNECTED, **settings}
             if container.is_running:
                 await self._join(container, row)
@@ -186,10 +194,16 @@ class DockerDaemon(FakeEngine):
             self.waiting.remove(name)
             yield
 
-    def create_container(self, name, body):
+    def _check_name(self, name):
         if name in self.containers:
             raise RefusedError(409, f'Conflict. The container name "/{name}" is already in use')
+
+    def create_container(self, name, body):
+        self._check_name(name)
         self.get_image(body["Image"])
+        endpoints = (body.get("NetworkingConfig") or {}).get("EndpointsConfig") or {}
+        if len(endpoints) > 1 and self.is_before_25:
+            raise RefusedError(400, "Container cannot be connected to network endpoints")
         # An ID that began with a name such as "a" or "db" would be taken for that container.
         container_id = "0" + secrets.token_hex(32)[1:]
         container = self.containers[name] = _Container(
@@ -208,8 +222,13 @@ class DockerDaemon(FakeEngine):
         if mode.startswith("container:"):
             container.host_config["NetworkMode"] = f"container:{self.get_container(mode[10:]).id}"
         else:
-            settings = (body.get("NetworkingConfig") or {}).get("EndpointsConfig", {}).get(mode, {})
-            container.networks[mode] = {"NetworkID": "", **_UNCONNECTED, **settings}
+            for key, settings in (endpoints or {self._find_name(mode): {}}).items():
+                is_full_id = key == mode and key in self.networks
+                container.networks[self._find_name(key) if is_full_id else key] = {
+                    "NetworkID": "",
+                    **_UNCONNECTED,
+                    **settings,
+                }
         (self.containers_directory / container_id).mkdir()
         self._report_container("create", container)
         return container_id
@@ -265,15 +284,18 @@ class DockerDaemon(FakeEngine):
                 container.status, container.exit_status, container.finished_at = "exited", status, _now()
                 self._report_container("die", container, exitCode=str(status))
 
-    async def remove_container(self, container):
+    async def remove_container(self, container, *, force=True):
+        if container.is_running and not force:
+            raise RefusedError(409, "cannot remove container: container is running")
         if container.is_running:
             await self.kill(container)
         del self.containers[container.name]
         self._report_container("destroy", container)
 
     def rename(self, container, name):
+        self._check_name(name)
         old_name, container.name = container.name, name
-        self.containers[name] = self.containers.pop(old_name)
+        self.containers = {each.name: each for each in self.containers.values()}
         self._report_container("rename", container, oldName=f"/{old_name}")
 
     def forget(self, container):
@@ -289,11 +311,16 @@ class DockerDaemon(FakeEngine):
         kind, _, owner = container.host_config["NetworkMode"].partition(":")
         if kind == "container" and not self.get_container(owner).is_running:
             raise RefusedError(409, f"cannot join network namespace of a non running container: {owner}")
-        for name, settings in container.networks.items():
-            key = settings["NetworkID"] or name
-            if not any(key in (row["Id"], row["Name"]) for row in self.network_rows):
-                raise RefusedError(404, f"failed to set up container networking: network {key} not found")
-            await self._join(container, self._get_row(key))
+        for key, settings in list(container.networks.items()):
+            try:
+                row = self._get_row(settings["NetworkID"] or key)
+            except NotFound as error:
+                raise RefusedError(404, f"failed to set up container networking: {error.args[0]}") from None
+            if key == row["Id"]:  # a short ID stays, as a second key of the endpoint
+                del container.networks[key]
+            container.networks[row["Name"]] = settings
+            if not settings["EndpointID"]:
+                await self._join(container, row)
 
     async def _join(self, container, row):
         settings = container.networks[row["Name"]]
@@ -391,6 +418,11 @@ class DockerDaemon(FakeEngine):
     async def _release(self, row, pool_id, address):
         request = {"PoolID": pool_id, "Address": str(address)}
         await self._try(row["IPAM"]["Driver"], "IpamDriver.ReleaseAddress", request)
+
+    def _find_name(self, key):
+        with suppress(APIError):
+            return self.get_network(key).name
+        return key
 
     def _get_row(self, key):
         network_id = self.get_network(key).id

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
@@ -26,7 +27,7 @@ from tests.fakes.docker_objects import FakeContainer, FakeImage, FakeNetwork, Fa
 from weave_cli import __version__
 from weave_cli.base.errors import DockerError
 from weave_cli.base.names import CONTENT_LABEL, LABEL
-from weave_cli.base.settings import read_settings
+from weave_cli.base.settings import is_older, read_settings
 from weave_cli.deploy.image.recipe import content_id
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.client import Docker
@@ -36,6 +37,21 @@ __all__ = ["FakeContainer", "FakeDocker", "FakeEngine", "FakeImage", "FakeNetwor
 
 P = ParamSpec("P")
 T = TypeVar("T")
+
+_VERSION = "20.10.24"
+#: Whether a row of `docker ps` matches one value of a filter.
+_FILTERS: dict[str, Callable[[Any, str], object]] = {
+    "id": lambda row, value: row["Id"].startswith(value),
+    "name": lambda row, value: re.search(value, row["Names"][0]) or re.search(value, row["Names"][0][1:]),
+    "status": lambda row, value: row["State"] == value,
+    "volume": lambda row, value: any(
+        bind.startswith(f"{value}:") for bind in row["HostConfig"].get("Binds") or ()
+    ),
+    "network": lambda row, value: any(
+        key == value or entry["NetworkID"].startswith(value)
+        for key, entry in row["NetworkSettings"]["Networks"].items()
+    ),
+}
 
 
 def refusal(explanation: str, status: int = 500) -> APIError:
@@ -103,6 +119,10 @@ class FakeEngine:
             for row in self.network_rows
         }
 
+    @property
+    def is_before_25(self) -> bool:
+        return is_older(self.info.get("ServerVersion", _VERSION), "25.0")
+
     def add_container(
         self, name: str, *, member_of: str = "", address: str = "", **fields: Any
     ) -> FakeContainer:
@@ -158,7 +178,9 @@ class FakeEngine:
             or [container for container in containers if container.id.startswith(key)]
         )
         if len(matches) > 1:
-            raise refusal(f"multiple IDs found with provided prefix: {key}", 400)
+            raise refusal(
+                f"multiple IDs found with provided prefix: {key}", 500 if self.is_before_25 else 400
+            )
         if matches:
             return matches[0]
         raise NotFound(f"No such container: {key}")
@@ -259,7 +281,7 @@ class FakeEngine:
                 return self._inspect_plugin(key)
             case ["info"]:
                 return {
-                    "ServerVersion": "20.10.24",
+                    "ServerVersion": _VERSION,
                     "Swarm": {"LocalNodeState": "active" if self.is_in_swarm else "inactive"},
                     "SecurityOptions": list(self.security_options),
                     **self.info,
@@ -269,18 +291,17 @@ class FakeEngine:
     def _list_containers(self, query: str) -> list[dict[str, Any]]:
         self.queries.append("list containers")
         filters = _read_filters(query)
+        limit = int(parse_qs(query).get("limit", ["0"])[0])
+        includes_stopped = parse_qs(query).get("all") == ["1"] or limit > 0 or "status" in filters
         rows = [
             container.to_row()
-            for container in self.containers.values()
-            if container.is_running or parse_qs(query).get("all") == ["1"]
-            if container.id in filters.get("id", [container.id])
-            if container.status in filters.get("status", [container.status])
+            for container in reversed(list(self.containers.values()))
+            if container.status in ("running", "paused", "restarting") or includes_stopped
             if _has_labels(container.labels, filters)
         ]
-        if networks := set(filters.get("network", ())):
-            rows = [row for row in rows if networks.intersection(row["NetworkSettings"]["Networks"])]
-        limit = int(parse_qs(query).get("limit", ["0"])[0])
-        return rows[-limit:] if limit > 0 else rows
+        for kind in filters.keys() - {"label"}:
+            rows = [row for row in rows if any(_FILTERS[kind](row, value) for value in filters[kind])]
+        return rows[:limit] if limit > 0 else rows
 
     def _inspect_network(self, network: FakeNetwork) -> dict[str, Any]:
         row = next(row for row in self.network_rows if row["Id"] == network.id)

@@ -88,7 +88,8 @@ class DockerServer:
             case "POST", "containers", key, "rename":
                 return 204, daemon.rename(daemon.get_container(key), query["name"])
             case "DELETE", "containers", key:
-                return 204, await daemon.remove_container(daemon.get_container(key))
+                force = query.get("force", "").lower() in ("1", "true")
+                return 204, await daemon.remove_container(daemon.get_container(key), force=force)
         raise NotFound("page not found")
 
     async def _stream_events(self, request):
@@ -103,7 +104,8 @@ class DockerServer:
             with suppress(ConnectionError):
                 await response.prepare(request)
                 while event := await events.get():
-                    if event["Action"] in filters.get("event", [event["Action"]]):
+                    values = {"event": event["Action"].partition(":")[0], "type": event["Type"]}
+                    if all(values[kind] in wanted for kind, wanted in filters.items()):
                         await response.write(f"{json.dumps(event)}\n".encode())
         finally:
             self._daemon.subscribers.remove(events)

@@ -7,6 +7,7 @@ import tempfile
 import time
 from pathlib import Path
 
+import pytest
 from aiohttp import web
 
 from tests.fakes.container_kernel import FakeKernel
@@ -248,6 +249,7 @@ def play_on_fake(runner, root):
         runner.run(server.stop())
 
 
+@pytest.mark.plain_hosts
 @on_engines("28.5")
 def test_the_fake_calls_plugins_and_responds_like_a_real_engine(spare_host):
     host = spare_host  # the recording plugin leaves its veth pairs behind
