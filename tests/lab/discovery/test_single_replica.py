@@ -1,6 +1,7 @@
 """One Compose replica behind one Traefik, through a pause, an update, an outage, a relaunch and reboots."""
 
 import json
+import shlex
 
 from tests.lab.checks import until
 from tests.lab.compose import compose_plugin
@@ -11,6 +12,12 @@ from tests.lab.operations import report
 
 #: Only the first check ends, so Docker never calls the site healthy again after a pause.
 _ONE_CHECK = {"test": "mkdir /checked || sleep 1d", "interval": "1s", "timeout": "1h"}
+_LABELS = [
+    "traefik.enable=true",
+    "traefik.http.routers.site.rule=PathPrefix(`/`)",
+    "traefik.http.routers.site.middlewares=retry",
+    f"traefik.{RETRY}",
+]
 
 
 def deploy(host, version, **settings):
@@ -21,12 +28,7 @@ def deploy(host, version, **settings):
         "restart": "always",
         "command": ["sh", "-c", f"mkdir -p /www; echo {version} >/www/index.html; exec httpd -f -h /www"],
         "expose": [80],
-        "labels": [
-            "traefik.enable=true",
-            "traefik.http.routers.site.rule=PathPrefix(`/`)",
-            "traefik.http.routers.site.middlewares=retry",
-            f"traefik.{RETRY}",
-        ],
+        "labels": _LABELS,
         **settings,
     }
     project = {"services": {"site": site}, "networks": {"default": {"external": True, "name": "shop"}}}
@@ -48,6 +50,7 @@ def test_site_follows_its_only_replica(lab, joined_pair):
         deploy(home, "second")
         wait_for_site(server, "second")
 
+        check_doctor_reports_a_router_with_two_services(server)
         check_route_stays_while_the_link_is_down(lab, server, home)
         check_route_stays_during_a_relaunch(server)
 
@@ -68,6 +71,16 @@ def check_route_returns_after_a_pause(server, home):
     home.run("docker unpause blog-site-1")
     wait_for_site(server, "first")
     assert home.run("docker inspect -f {{.State.Health.Status}} blog-site-1") == "unhealthy"
+
+
+def check_doctor_reports_a_router_with_two_services(server):
+    """The labels equal those of the site, but Traefik names the service after this container."""
+    labels = " ".join(f"-l {shlex.quote(label)}" for label in _LABELS)
+    server.run(f"docker run -d --name twin --net=shop --expose 80 {labels} busybox sleep 1d")
+    until(lambda: "404 page" in server.sh(f"{REQUEST} -m 2").stdout, 60, "Traefik drops the router")
+    assert list_codes(server) == {"discovery.conflict"}
+    server.run("docker rm -f twin")
+    wait_for_site(server, "second")
 
 
 def check_route_stays_while_the_link_is_down(lab, server, home):
