@@ -1,7 +1,15 @@
 """Names and references to networks that are unusual, but that Docker accepts."""
 
-from tests.lab.checks import until
+from tests.lab.checks import until, wait_for_ping
 from tests.lab.operations import list_problems, start
+
+
+def test_names_that_end_in_the_domain_resolve_on_other_hosts(joined_pair):
+    one, two = joined_pair
+    start(one, "bar.weave.local", "--net=shop -h baz.weave.local --domainname weave.local")
+    start(two, "client", "--net=shop $(weave dns-args)")
+    for name in ("bar", "baz", "bar.weave.local"):
+        wait_for_ping(two, "client", name)
 
 
 def test_networks_that_are_listed_twice_or_named_like_an_id(joined_pair):

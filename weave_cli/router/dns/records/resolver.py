@@ -54,13 +54,13 @@ class _LazyClient:
     """Identifies the client on first use. A response that did not need it is cached for all clients."""
 
     def __init__(self, find_client: Callable[[], Client], records: RecordTable) -> None:
-        self._find_client = find_client
+        self.find_client = find_client
         self._records = records
         self.networks: _ClientNetworks | None = None
 
     def get(self) -> _ClientNetworks:
         if self.networks is None:
-            client = self._find_client()
+            client = self.find_client()
             groups = [self._records.find_interface(interface) for interface in client.interfaces]
             endpoints = [member.endpoint for members in groups for member in members]
             record = next((member.stored.record for members in groups for member in members), None)
@@ -135,6 +135,8 @@ class NameResolver:
             if entries := [entry for entry in entries if self._is_visible(entry, name, question, client)]:
                 return client.conclude(self._choose_entries(entries, question, client))
         if members := self._find_scoped(name, question, client, own):
+            return client.conclude(_list_addresses(members, question))
+        if not own and (members := self._find_named_with_domain(question, client)):
             return client.conclude(_list_addresses(members, question))
         missing = client.conclude(None)
         if question.is_short or not question.is_in_domain or missing.is_pending or own:
@@ -255,6 +257,17 @@ class NameResolver:
         replicas = {member.stored.record.id for member in self._records.find_name(name.partition(".")[0])}
         members = self._find_members(name, client, allows_host=question.is_in_domain)
         return self._select_live([member for member in members if member.stored.record.id in replicas])
+
+    def _find_named_with_domain(self, question: Question, client: _LazyClient) -> Sequence[Member]:
+        """Containers such as `--name bar.weave.local`, whose explicit name has the domain twice."""
+        name = fold_relative(question.name)
+        if not question.is_in_domain or not self._names.find(f"{name}{self._suffix}."):
+            return ()
+        if self._find_wildcard(question.name):
+            return ()
+        if question.is_short and not client.find_client().is_container:  # it may mean a machine on the LAN
+            return ()
+        return self._find_scoped(name, question, client, None)
 
     def _find_by_id(self, name: str) -> list[Member]:
         """The container ID.NETWORK. It resolves for all clients, since all get it from reverse lookups."""
