@@ -83,8 +83,8 @@ def check_ports(context: CheckContext) -> Iterator[Finding]:
     """Check the ports that `weave launch` checks."""
     if context.client is None and context.router is None:
         raise DockerRequiredError  # the router may outlive Docker, but only Docker can identify its processes
+    stored = context.config.values("router")
     if context.report is None:
-        stored = context.config.values("router")
         dns_address = flags.DNS_LISTEN_ADDRESS.get(stored)
         dns_address = dns_address or find_dns_address(context.settings.docker_bridge)
         dns_address = None if flags.NO_DNS in stored else dns_address
@@ -93,7 +93,11 @@ def check_ports(context: CheckContext) -> Iterator[Finding]:
     name = context.settings.router_container
     restart = format_restart(context.router, name)
     for needed in list_needed_ports(
-        context.port, context.settings.http_address, dns_address, context.clear_sources
+        context.port,
+        context.settings.http_address,
+        dns_address,
+        context.clear_sources,
+        mesh_address=flags.HOST.get(stored),
     ):
         code = f"ports.{needed.protocol}-{needed.purpose.split()[-1].lower()}"
         prefix = "" if needed.address is None else f"{needed.address}:"

@@ -50,7 +50,7 @@ def test_ports(
     port = stub(protocol="udp", port=6783, address=None, purpose="sleeve", remedy="", is_optional=is_optional)
     mocker.patch.multiple(
         host,
-        list_needed_ports=lambda *_: [port],
+        list_needed_ports=lambda *_, **__: [port],
         find_listener=lambda *_: owner,
         find_owner=lambda *_: stub(pid=7) if owner in ("router", "nc") else None,
         _is_router_process=lambda *_: owner == "router",
@@ -58,6 +58,21 @@ def test_ports(
     assert (
         list_problems(check_ports(make_context() if router_runs else make_context(report=None))) == expected
     )
+
+
+@pytest.mark.parametrize(
+    ("taken", "expected"), [("192.0.2.1", ["ports.tcp-mesh failure"]), ("192.0.2.2", [])]
+)
+def test_mesh_port_is_checked_only_at_the_address_of_host(
+    mocker: MockerFixture, taken: str, expected: list[str]
+) -> None:
+    mocker.patch.multiple(
+        host,
+        find_owner=lambda *_: None,
+        find_listener=lambda *port: "nc" if port in (("tcp", 6783, taken), ("tcp", 6783, None)) else None,
+    )
+    config = stub(values=lambda _: {"--host": "192.0.2.1"})
+    assert list_problems(check_ports(make_context(report=None, config=config))) == expected
 
 
 def test_dns_port_is_checked_where_a_launch_would_listen(mocker: MockerFixture) -> None:
