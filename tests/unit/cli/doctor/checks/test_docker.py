@@ -12,7 +12,7 @@ from weave_cli.base.errors import DockerError
 from weave_cli.cli.doctor.checks import docker
 from weave_cli.cli.doctor.checks.docker import check_docker, check_image
 from weave_cli.deploy.image.recipe import content_id
-from weave_cli.engine import lookup, networks
+from weave_cli.engine import lookup
 
 
 @pytest.mark.parametrize(
@@ -38,7 +38,7 @@ def test_docker(
         "Options": {"com.docker.network.bridge.name": "weave"},
         "IPAM": {"Config": [{"Subnet": subnet}]},
     }
-    mocker.patch.object(networks, "inspect_network", return_value=bridge)
+    mocker.patch.object(lookup, "inspect_network", return_value=bridge)
     mocker.patch.object(docker, "find_dns_address", return_value=address)
     mocker.patch.object(docker.address_pools, "read_conflict", return_value=None)
     findings = list(check_docker(make_context(**changes)))

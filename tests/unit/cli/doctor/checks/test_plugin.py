@@ -47,7 +47,7 @@ def test_plugin(
         list_networks_using=lambda *_: [],
     )
     mocker.patch.multiple(
-        networks, list_our_networks=lambda _: our_networks, inspect_network=lambda *_: our_networks
+        networks, list_our_networks=lambda _: our_networks, list_named=lambda *_: our_networks
     )
     mocker.patch.object(plugin, "read_engine_facts", return_value=stub(directory_to_correct=""))
     assert list_problems(check_plugin(make_context(plugin=CONTAINER if runs else None))) == expected
@@ -57,7 +57,7 @@ def test_plugin(
 def test_plugin_that_cannot_correct_hosts_files(mocker: MockerFixture, tmp_path: Path, mounted: str) -> None:
     facts = stub(directory_to_correct="/d/containers")
     mocker.patch.multiple(plugin, DIRECTORY=tmp_path, read_engine_facts=lambda _: facts)
-    mocker.patch.multiple(networks, list_our_networks=lambda _: [], inspect_network=lambda *_: {"Id": "1"})
+    mocker.patch.multiple(networks, list_our_networks=lambda _: [], list_named=lambda *_: [stub(id="1")])
     mount = {"Source": "/d/containers", "Destination": mounted}
     mocker.patch.object(lookup, "inspect_container", return_value={"Mounts": [mount]})
     problems = list_problems(check_plugin(make_context(plugin=CONTAINER)))
