@@ -213,9 +213,13 @@ class AddressTable:
             return True
         # Its removal may not have been observed yet.
         return any(
-            other.yielded_to and other.cidr == last.cidr and self.names.get(other.container) == name
-            for other in self.list_container_addresses()
+            other.cidr == last.cidr and self.names.get(other.container) == name
+            for other in filter(self._was_rolled_back, self.list_container_addresses())
         )
+
+    def _was_rolled_back(self, last: ContainerAddress) -> bool:
+        """Whether a container has yielded its address, and was not renamed as a backup is."""
+        return bool(last.yielded_to) and not self._former_names.get(last.container)
 
     def may_inherit(self, inheritance: Inheritance) -> bool:
         """Whether the address is free, or is kept only for a stopped container that has given up the name.
@@ -327,7 +331,7 @@ class AddressTable:
                 self._predecessors.discard(last.cidr)
             elif old_name:
                 self._predecessors.add(old_name, last.cidr)
-            if last.yielded_to and name != old_name:
+            if self._was_rolled_back(last) and name != old_name:
                 for user in self.list_users(last.address):
                     partners = self._former_partners.setdefault(user.container, set())
                     partners.add(Inheritance(old_name, last.cidr))

@@ -187,6 +187,25 @@ def test_a_corrected_version_gets_the_address_after_a_rollback(host, removes_fir
     assert host.docker.address("web") not in ("", first)
 
 
+@pytest.mark.parametrize("pause_s", [0, 70])
+def test_the_name_of_a_removed_backup_does_not_take_the_address_of_the_service(host, pause_s):
+    host.launch()
+    host.docker.run("db")
+    first = host.docker.address("db")
+    host.wait(1)
+    host.docker.stop("db")
+    host.docker.call("POST", "/containers/db/rename?name=db-old")
+    host.docker.run("db")
+    host.wait(1)
+    host.docker.remove("db-old")
+    host.wait(pause_s)
+
+    host.docker.stop("db")
+    host.docker.run("db-old")
+    host.docker.start("db")
+    assert host.docker.address("db") == first != host.docker.address("db-old")
+
+
 def test_a_new_container_probes_no_exited_ones_after_addresses_have_wrapped_around(host, monkeypatch):
     monkeypatch.setattr("weave_cli.plugin.ipam.last_address._MAX_REPLACEMENTS", 2)
     host.launch()
