@@ -19,7 +19,7 @@ class OwnService(NamedTuple):
     vacated_networks: Set[str] = frozenset()
     """If the service was removed: the IDs of its networks, on which a successor may take over its name."""
     earlier_projects: Set[str] = frozenset()
-    """If the service was removed: the projects that had used its name before, on the client's networks."""
+    """If the service was removed: the projects that had used its name on its networks or the client's."""
 
     def is_succeeded_by(self, record: ContainerRecord, networks: Iterable[str]) -> bool:
         """Whether a container that has the name on these networks has taken the removed service's place."""
@@ -72,7 +72,8 @@ def find_own_service(records: RecordTable, name: str, client: ContainerRecord) -
         listings,
         is_removed=True,
         vacated_networks=set(last.networks),
-        earlier_projects=removed[last].list_earlier_projects(networks),
+        # A name in the domain also resolves from outside its network.
+        earlier_projects=removed[last].list_earlier_projects(networks.union(last.networks)),
     )
 
 

@@ -128,7 +128,7 @@ def test_a_project_that_had_the_name_beside_a_removed_service_stays_hidden(steps
 @pytest.mark.parametrize("name", ["redis", "redis.weave.local"])
 @pytest.mark.parametrize(("network", "answer"), [("elsewhere", _FOREIGN), ("proxy", "NXDOMAIN")])
 @pytest.mark.parametrize("steps", ["remove", "restart remove", "remove restart"])
-def test_an_earlier_name_counts_only_on_the_networks_of_the_client(steps, network, answer, name):
+def test_an_earlier_name_does_not_count_on_an_unrelated_network(steps, network, answer, name):
     names, texts = Names(), {}
     app = restart(names, texts)
     names.table.put_services(OTHER, _LISTED)
@@ -144,6 +144,16 @@ def test_an_earlier_name_counts_only_on_the_networks_of_the_client(steps, networ
             names.table.put_services(OTHER, frozenset())
     names.put(container("infra", "redis", _FOREIGN, "shop"), "redis", origin=THIRD)
     assert names.ask(app, name) == answer
+
+
+@pytest.mark.parametrize("name", ["redis", "redis.weave.local"])
+def test_a_name_in_the_domain_on_another_network_of_the_removed_service_stays_hidden(name):
+    names = Names()
+    app = start(names, _APP)
+    names.table.put_services(OTHER, frozenset({ComposeService("shop", "redis", ("id-shop", "id-weave"))}))
+    names.put(container("prod", "redis", _FOREIGN, "weave"), "redis", origin=THIRD)
+    names.table.put_services(OTHER, frozenset())
+    assert names.ask(app, name) == "NXDOMAIN"
 
 
 @pytest.mark.parametrize("is_removed", [False, True])
