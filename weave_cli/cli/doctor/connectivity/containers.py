@@ -10,16 +10,18 @@ from dataclasses import dataclass
 from weave_cli.attach.container import AttachOptions, attach
 from weave_cli.base.errors import HostError, WeaveError
 from weave_cli.base.interrupts import uninterruptible
-from weave_cli.base.names import LABEL, MESH_DRIVER, SHARED_KEY_OPTION, SHARED_LABEL, TEST_LABEL
+from weave_cli.base.names import MESH_DRIVER, PLUGIN_DRIVERS, SHARED_KEY_OPTION, SHARED_LABEL, TEST_LABEL
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.deploy.own_containers import remove_container
 from weave_cli.deploy.plugin_sockets import is_plugin_listening
-from weave_cli.engine import lookup, networks
+from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker, docker_errors
+from weave_cli.engine.docker_network import DockerNetwork, decode_network
 from weave_cli.host.netlink.netns import read_guest_addresses
 from weave_cli.host.network import list_isolated_networks
 from weave_cli.net.addresses import FromSubnet, format_address, is_ipv6
+from weave_cli.net.container_isolation import isolates_containers
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -114,11 +116,16 @@ def _find_network(client: Docker) -> tuple[str | None, str]:
     """Return a plugin network, or None and why none can be used."""
     if not is_plugin_listening():
         return None, "the plugin does not respond to Docker"
+    ours = [
+        decode_network(row) for row in lookup.list_network_rows(client) if row["Driver"] in PLUGIN_DRIVERS
+    ]
+    return (max(ours, key=_rank).name, "") if ours else (None, "Docker has no plugin network")
+
+
+def _rank(network: DockerNetwork) -> tuple[bool, ...]:
+    blocks_probes = network.is_internal or isolates_containers(network.options)
     # The responders of other hosts are in the default subnet of the automatic network.
-    rows = [row for row in lookup.list_network_rows(client) if row["Driver"] == MESH_DRIVER]
-    rows.sort(key=lambda row: LABEL not in (row.get("Labels") or {}))
-    names = [row["Name"] for row in rows] or [network.name for network in networks.list_our_networks(client)]
-    return (names[0], "") if names else (None, "Docker has no plugin network")
+    return network.is_our_default, network.driver == MESH_DRIVER, not blocks_probes
 
 
 def choose_shared_networks(client: Docker) -> dict[str, str]:
