@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import signal
 import socket
+import sys
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -16,6 +17,7 @@ from tests.kernel.programs import eventually, open_children
 from tests.kernel.routers import Router, overlays
 from tests.kernel.test_isolated_networks import BLUE, RED, ensure, reaches
 from weave_cli.host.devices.tap import open_tap
+from weave_cli.host.system.binaries import find_program
 
 Routers = Callable[..., Router]
 
@@ -97,15 +99,41 @@ def test_a_network_is_completed_although_its_client_has_disconnected(router: Rou
         assert network.tap in here.host.run(f"ip -br link show up master {ensure(here, network.key)}")
 
 
-def test_expose_and_hide_are_completed_although_their_client_has_disconnected(router: Routers) -> None:
+def test_expose_and_hide_are_completed_although_their_client_has_disconnected(
+    router: Routers, tmp_path: Path
+) -> None:
+    pause = tmp_path / "pause"
     here = router()
-    here.start()
+    command = sys.executable, "-m", "weave_cli.router", f"--state-dir={here.state}", "--no-dns"
+    here.run((*command, "--name=7a:00:00:00:00:01"), {"PATH": wrap_iptables_restore(pause)})
+    here.wait_until_ready()
     for method, is_exposed in (("POST", True), ("DELETE", False)):
-        with start_request(here, f"{method} /expose/10.9.0.1/24"):
-            here.wait_until_ready()  # the first request has been read by then, and takes much longer
+        pause.touch()
+        with start_request(here, f"{method} /expose/10.9.0.1/24") as client:
+            try:
+                eventually(lambda: "waiting" in pause.read_text(), here.log)
+                client.shutdown(socket.SHUT_WR)
+                client.settimeout(20)
+                assert client.recv(1) == b"", "the router ends the request without a response"
+            finally:
+                pause.unlink()
         assert here.ask("POST", "/expose/10.8.0.1/24")[0] == 204
         assert ("10.9.0.1/24" in here.host.run("ip address show weave")) == is_exposed
         assert ("10.9.0.0/24" in here.host.run("iptables-save")) == is_exposed
+
+
+def wrap_iptables_restore(pause: Path) -> str:
+    """Return a PATH with which a change of the firewall says so in this file, and waits while it exists."""
+    for name in ("iptables-restore", "iptables-nft-restore", "iptables-legacy-restore"):
+        wrapper = pause.with_name(name)
+        wrapper.write_text(
+            "#!/bin/sh\n"
+            f"[ -e {pause} ] && echo waiting >{pause}\n"
+            f"while [ -e {pause} ]; do sleep 0.05; done\n"
+            f'exec {find_program(name)} "$@"\n'
+        )
+        wrapper.chmod(0o755)
+    return f"{pause.parent}:{os.environ['PATH']}"
 
 
 def start_request(router: Router, line: str) -> socket.socket:
