@@ -73,7 +73,10 @@ def test_connectivity_with_a_wildcard_dns_listener_and_a_missing_host_that_dials
     server.run("weave launch --no-discovery --dns-listen-address 0.0.0.0:53", timeout=LIMIT_S)
     home.run("weave launch-router --wait $HOST1 && weave expose && weave stop-router", timeout=LIMIT_S)
     until(lambda: "Missing hosts" in server.run("weave status topology"), 30, "host2 is missing")
-    assert list_lossy_legs(server) == [("host2", "router-router")]
+    result = server.sh("weave connectivity test --hosts", timeout=LIMIT_S)
+    assert result.status == 0 and "are not tested: host2" in result.stderr, result
+    result = server.sh("weave connectivity test --hosts host2", timeout=LIMIT_S)
+    assert result.status == _FAILED and "no connection to host2" in result.stdout, result
 
 
 def check_healthy_output(host):

@@ -26,6 +26,8 @@ class Hosts:
 
     names: frozenset[str]
     down: dict[str, str]
+    untested: tuple[str, ...] = ()
+    """Missing hosts that this host does not dial. They may be off on purpose, so they fail only if named."""
 
 
 def choose_hosts(report: Report, requested: Sequence[str]) -> Hosts:
@@ -43,8 +45,8 @@ def choose_hosts(report: Report, requested: Sequence[str]) -> Hosts:
     # A host behind NAT is no target. Any machine can be refused, so a refusal alone does not count.
     absent = [host for host in list_hosts(report) if not host.is_in_mesh and (host.owned or host.is_silent)]
     if not requested:
-        down |= {host.label: host.reason for host in absent if not host.is_dialled}
-        return Hosts(names=frozenset(others), down=down)
+        untested = tuple(host.label for host in absent if not host.is_dialled)
+        return Hosts(names=frozenset(others), down=down, untested=untested)
     own_addresses = [connection["Address"] for connection in router["Connections"] if is_self(connection)]
     own = {router["Name"], router["NickName"], *own_addresses, *map(host_of, own_addresses)}
     names = set[str]()

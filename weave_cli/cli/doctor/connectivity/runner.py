@@ -76,6 +76,8 @@ def run_test(
     refuse_if_limited(Use.CONNECTIVITY_TEST)
     report = read_report(settings)
     hosts = Hosts(names=frozenset(), down={}) if requested is None else choose_hosts(report, requested)
+    if hosts.untested:
+        reporter.notice(f"These hosts are missing, and are not tested: {', '.join(hosts.untested)}")
     router = lookup.find_our_container(client, settings.router_container)
     if router is not None and router.is_ours:
         image = router.image_id

@@ -39,12 +39,19 @@ def test_hosts_are_named_by_nickname_name_or_address(requested: str, names: set[
     assert (set(chosen.names), set(chosen.down)) == (names, down)
 
 
-@pytest.mark.parametrize("requested", ["", "host7", "10.0.0.7", "7A:42:00:00:FF:FF"])
+@pytest.mark.parametrize("requested", ["host7", "10.0.0.7", "7A:42:00:00:FF:FF"])
 def test_missing_host_fails_once_whichever_side_dials(requested: str) -> None:
     assert choose_hosts(absent_host_report(), requested.split()).down == {
         "host7": "it does not try to connect"
     }
     assert len(choose_hosts(absent_host_report(info="connection refused"), requested.split()).down) == 1
+
+
+def test_unnamed_missing_host_fails_only_if_it_is_dialled() -> None:
+    chosen = choose_hosts(absent_host_report(), ())
+    assert (chosen.down, chosen.untested) == ({}, ("host7",))
+    chosen = choose_hosts(absent_host_report(info="connection refused"), ())
+    assert (list(chosen.down), chosen.untested) == (["10.0.0.7:6783"], ())
 
 
 def test_missing_host_does_not_fail_the_test_of_another() -> None:
@@ -54,7 +61,7 @@ def test_missing_host_does_not_fail_the_test_of_another() -> None:
 def test_refused_machine_that_was_never_a_peer_is_not_tested() -> None:
     report: Any = mesh_report(2)
     report["Router"]["RefusedHosts"] = [{"Address": "10.0.0.9", "Seconds": 60, "Refusal": "wrong password"}]
-    assert not choose_hosts(report, ()).down
+    assert choose_hosts(report, ()) == choose_hosts(mesh_report(2), ())
 
 
 def test_error_for_unknown_hosts_lists_the_known_ones() -> None:
