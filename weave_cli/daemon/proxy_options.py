@@ -5,6 +5,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from weave_cli.daemon.options import DaemonOptions, Section, multicast_switch, only_networks_option
+from weave_cli.net.hostname_rule import HostnameRule
+
+
+def _check_pattern(text: str) -> str:
+    HostnameRule(text, "")
+    return text
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -27,6 +33,8 @@ class RewritingOptions:
         "REGEXP",
         "Pattern to match in the container's name or label, to derive its hostname (default (.*))",
         default="(.*)",
+        parse=_check_pattern,
+        prefixes_errors=False,
     )
     hostname_replacement: str = Section.PROXY.option(
         "--hostname-replacement",

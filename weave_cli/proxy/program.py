@@ -25,7 +25,6 @@ from weave_cli.proxy.http.server import ProxyServer
 from weave_cli.proxy.http.tls import make_context
 from weave_cli.proxy.mtu_keeper import keep_mtus
 from weave_cli.proxy.options import read_options
-from weave_cli.proxy.rewriting.hostname import HostnameRule
 from weave_cli.proxy.wrapper import install_wrapper
 from weave_cli.router_api.presence import keep_daemon_registered, report_failing_tasks
 
@@ -44,7 +43,6 @@ async def _serve(options: ProxyOptions, stop: asyncio.Event) -> None:
     context = None
     if options.tlscert is not None and options.tlskey is not None:
         context = make_context(options.tlscert, options.tlskey, options.tlscacert)
-    HostnameRule(options.hostname_match, options.hostname_replacement)  # fail early
     install_wrapper()
     async with AsyncExitStack() as stack:
         listeners = [

@@ -20,6 +20,7 @@ REFUSED: Final = {
     "relaunch": {
         "--nickname other --mesh-network-name=default": "Docker reserves",
         "--nickname other -H 'unix:///run/my proxy.sock'": "without spaces",
+        "--nickname other --hostname-match '('": "incorrect hostname match",
         "--nickname other --host $HOST2": "not an address of this host",
         "--nickname other --password-file ''": "password file",
         "--ipalloc-default-subnet 10.99.0.0/16": "does not overlap",

@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 
 from weave_cli.base.names import WAIT_PROGRAM
 from weave_cli.engine.facts import is_wrapped, is_wrapper, uses_other_namespace
+from weave_cli.net.hostname_rule import HostnameRule, fits
 from weave_cli.net.search_domains import make_search_list
 from weave_cli.proxy.rewriting.documents import (
     Document,
@@ -23,7 +24,6 @@ from weave_cli.proxy.rewriting.documents import (
     set_field,
 )
 from weave_cli.proxy.rewriting.entrypoint import add_mount, choose_directory
-from weave_cli.proxy.rewriting.hostname import HostnameRule, fits
 from weave_cli.proxy.rewriting.proxied import ProxiedContainer, is_named_network
 
 #: Alternative architecture names that Docker accepts.

@@ -17,12 +17,12 @@ from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import cancel
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.events import ContainerEvent, Event
+from weave_cli.net.hostname_rule import HostnameRule
 from weave_cli.proxy.http.exchange import Exchange, Rewriter, Target
 from weave_cli.proxy.registrar import ProxyRegistrar
 from weave_cli.proxy.rewriting.attacher import Attacher
 from weave_cli.proxy.rewriting.creation import Naming
 from weave_cli.proxy.rewriting.exchanges import Commit, Create, Exec, Inspect, List, Start
-from weave_cli.proxy.rewriting.hostname import HostnameRule
 from weave_cli.proxy.rewriting.queries import Queries
 from weave_cli.router_api.aio import AsyncRouterClient
 

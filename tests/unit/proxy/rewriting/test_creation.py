@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from weave_cli.net.hostname_rule import HostnameRule
 from weave_cli.proxy.rewriting.creation import (
     Creation,
     ImageFacts,
@@ -16,7 +17,6 @@ from weave_cli.proxy.rewriting.creation import (
     read_image,
 )
 from weave_cli.proxy.rewriting.documents import InvalidDocumentError, read_document, write_document
-from weave_cli.proxy.rewriting.hostname import HostnameRule
 
 Json = dict[str, Any]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from weave_cli.base.errors import UsageError
-from weave_cli.proxy.rewriting.hostname import HostnameRule, fits
+from weave_cli.net.hostname_rule import HostnameRule, fits
 
 _APP = r"^[^-]+-(?P<appname>[^-]*)-[^-]+$"
 
