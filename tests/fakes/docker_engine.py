@@ -127,7 +127,10 @@ class FakeEngine:
         self, name: str, *, member_of: str = "", address: str = "", **fields: Any
     ) -> FakeContainer:
         """Add a container, by default in state "created". `member_of` is the ID of its network."""
-        container = FakeContainer(id=f"{len(self.containers) + 1:064x}", name=name, **fields)
+        number = len(self.containers) + 1
+        while any(other.id == f"{number:064x}" for other in self.containers.values()):
+            number += 1
+        container = FakeContainer(id=f"{number:064x}", name=name, **fields)
         if member_of:
             container.addresses[member_of] = address
         self.containers[name] = container

@@ -28,7 +28,9 @@ _SIGNATURES: Final = {
     MEMBERS_FILE: b'"key": "[0-9a-f]{64}"',
     "container.json": b'"launch": "[0-9a-f]{64}"',
 }
-_STATE_FILES: Final = (*_SIGNATURES, "share.json")
+#: What a killed write of an earlier release has left. It can contain a secret.
+_OLD_TEMPORARY_FILES: Final = ("network.new", "members.new", "container.new", "share.tmp")
+_STATE_FILES: Final = (*_SIGNATURES, "share.json", *_OLD_TEMPORARY_FILES)
 #: What else the daemons create there: directories, the control socket, and copies of the host's files.
 _OTHER_ENTRIES: Final = re.compile(
     rf"{PLUGIN_STATE}|router(-.+)?\.sock|host(/\.?(hosts|resolv\.conf|weave-.+\.json)(\.new)?)?"

@@ -59,19 +59,25 @@ def plan_stop(session: Session, state: HostState, only: Component | None) -> Ite
 
 
 def _plan_all(session: Session, state: HostState) -> Iterator[Step]:
-    """Stop everything, and leave the resumer if the router was running."""
+    """Stop everything, and leave the resumer in the place of the router's container."""
     yield Step(kill_resumers)
     if "plugin" in session.components:
         yield from _plan_daemon(session, state, "plugin")
     yield from _plan_daemon(session, state, "router")
+    yield from _plan_resumer(session, state)  # at once: a repeated stop would find no router
     if state.list_instances("proxy"):  # only `weave stop-proxy` reports that no proxy runs
         yield from _plan_daemon(session, state, "proxy")
+
+
+def _plan_resumer(session: Session, state: HostState) -> Iterator[Step]:
     running = {name: item.process for name, item in state.containers.items() if item.is_running}
     if "router" in running:
         copies = []
         if any(map(is_outdated, running.values())):
             copies = [copy_container(session.client, container) for container in running.values()]
         yield Step(leave_resumer, running["router"], copies)
+    elif (router := state.containers.get("router")) and not is_outdated(router.process):
+        yield Step(leave_resumer, router.process, [])  # a killed stop may have ended it
 
 
 def _plan_daemon(session: Session, state: HostState, name: Component) -> Iterator[Step]:

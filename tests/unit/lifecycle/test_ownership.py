@@ -10,6 +10,7 @@ from weave_cli.base.errors import DockerError, HostError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.names import LABEL
 from weave_cli.deploy import services
+from weave_cli.deploy.resumer import list_resumers
 from weave_cli.deploy.service_units import (
     DROP_IN,
     PLUGIN_UNIT,
@@ -99,6 +100,12 @@ def test_reset_keeps_the_users_volume(machine, name, files, keep_config):
 @pytest.mark.parametrize("file", _SECRETS)
 def test_reset_removes_a_restored_volume_even_if_it_is_damaged(machine, file):
     add_volume(machine, {file: _SECRETS[file], "weave.db": ""})
+    reset(machine)
+    assert not machine.engine.volumes
+
+
+def test_reset_removes_a_secret_that_an_earlier_release_was_writing(machine):
+    add_volume(machine, {**_SECRETS, "network.new": _SECRETS["network.json"], "share.tmp": ""})
     reset(machine)
     assert not machine.engine.volumes
 
@@ -195,6 +202,21 @@ def test_repeated_stop_removes_a_network_that_has_become_unused(machine):
     machine.engine.attached["weave"] = {}
     machine.stop()
     assert list_networks(machine) == []
+
+
+@pytest.mark.parametrize("name", ["weaveplugin", "weave", "weaveproxy"])
+def test_the_resumer_is_left_if_a_stop_was_killed_while_a_daemon_ended(machine, name):
+    def on_change(_):
+        if not machine.engine.containers[name].is_running:
+            raise Killed
+
+    machine.launch()
+    machine.on_change = on_change
+    with pytest.raises(Killed):
+        machine.stop()
+    machine.on_change = lambda _: None
+    machine.stop()
+    assert list(machine.engine.containers) == list_resumers(machine.engine.client) == ["weave"]
 
 
 def is_killed(machine, command, point):
