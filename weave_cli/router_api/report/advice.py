@@ -22,10 +22,11 @@ from weave_cli.base.connection_failures import (
 from weave_cli.base.control_socket import TcpChanges
 from weave_cli.base.durations import describe_duration
 from weave_cli.base.escaping import quote_argument
-from weave_cli.base.host_port import host_of
+from weave_cli.base.host_port import host_of, split_host_port
 from weave_cli.base.names import MODULES_FILE
 from weave_cli.base.plurals import format_count
 from weave_cli.base.settings import is_older
+from weave_cli.net.addresses import is_ipv6
 from weave_cli.net.ipv6 import MIN_IPV6_MTU
 from weave_cli.net.join_advice import TAKE_BACK, advise_on_joining
 from weave_cli.router_api.report.connections import find_refusal
@@ -69,7 +70,7 @@ REFUSALS: Final = {
 _ADVICE: Final[Mapping[FailureCode, Advice]] = {
     FailureCode.CONNECTION_REFUSED: Advice(
         "no router listens at that address",
-        "# run 'weave launch --resume' there, or here if none should run there: weave forget {address}",
+        "# run 'weave launch --resume' there, or here if none should run there: weave forget {target}",
     ),
     FailureCode.NAME_CONFLICT: Advice(
         "two hosts have the same peer name: one is a copy of the other", "weave rejoin  # on the copy"
@@ -95,7 +96,7 @@ _ADVICE: Final[Mapping[FailureCode, Advice]] = {
     ),
     FailureCode.PEER_NOT_ADMITTED: Advice(
         "that host was revoked, or has only the password, which is not enough since a revocation",
-        "# {take_back}; or run here: weave forget {address}",
+        "# {take_back}; or run here: weave forget {target}",
     ),
     **dict.fromkeys(
         NO_ADDRESS_FAMILY,
@@ -107,13 +108,13 @@ _ADVICE: Final[Mapping[FailureCode, Advice]] = {
     **dict.fromkeys(
         (FailureCode.DIAL_TIMEOUT, FailureCode.TIMEOUT, FailureCode.UNREACHABLE),
         Advice(
-            "the host is down, or TCP port {port} is filtered",
-            "ping -c 3 {host}  # open TCP port {port} there ({see_doctor}), or: weave forget {address}",
+            "the host is down, or TCP port {tcp_port} is filtered",
+            "ping -c 3 {host}  # open TCP port {tcp_port} there ({see_doctor}), or: weave forget {target}",
         ),
     ),
     FailureCode.LOOKUP_FAILED: Advice(
         "the name does not resolve",
-        "getent hosts {host}  # correct its DNS record, or: weave forget {address}",
+        "getent hosts {host}  # correct its DNS record, or: weave forget {target}",
     ),
     FailureCode.NO_OVERLAY: Advice(
         "UDP ports {port} and {data_port} are both blocked between the hosts",
@@ -141,9 +142,11 @@ def explain_failure(failure: Failure, address: str, router: Router, listed: Sequ
         )
     if (advice := _ADVICE.get(failure.code)) is None:
         return None
+    host, port = split_host_port(address)
     values = {
-        "address": quote_argument(address),
-        "host": quote_argument(host_of(address)),
+        "target": _name_target(address, router),
+        "host": quote_argument(host),
+        "tcp_port": port if port.isdecimal() else router["Port"],
         "port": router["Port"],
         "data_port": router["Port"] + 1,
         "see_doctor": _SEE_DOCTOR,
@@ -151,6 +154,15 @@ def explain_failure(failure: Failure, address: str, router: Router, listed: Sequ
         "take_back": TAKE_BACK,
     }
     return Advice(advice.meaning.format(**values), advice.fix.format(**values))
+
+
+def _name_target(address: str, router: Router) -> str:
+    """Return the argument of `weave forget`. The report does not say which name resolves to an address."""
+    hosts = {host_of(target) for target in router["Targets"] or ()}
+    has_names = not all(is_ipv6(host) or host.replace(".", "").isdecimal() for host in hosts)
+    if has_names and host_of(address) not in hosts:
+        return "NAME (if 'weave status targets' lists its name)"
+    return quote_argument(address)
 
 
 def _advise_on_smaller_mesh(sides: MeshSides, router: Router) -> str:

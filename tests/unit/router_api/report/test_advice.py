@@ -60,3 +60,30 @@ def test_only_a_joining_host_is_reset(hosts: int, targets: list[str], is_here: b
     advice = explain_failure(classify_error(message), "a", router, ())
     assert advice is not None and advice.fix.startswith("weave reset --keep-config" if is_here else "#")
     assert f"--ipalloc-range=10.{1 if is_here else 2}.0.0/16" in advice.fix
+
+
+@pytest.mark.parametrize(
+    ("targets", "argument"),
+    [
+        (["nas"], "NAME"),
+        (["10.0.0.3", "nas.example.com:6783"], "NAME"),
+        (["nas", "10.0.0.2"], "10.0.0.2:6783"),
+        (["10.0.0.3", "[2001:db8::3]:7000"], "10.0.0.2:6783"),
+    ],
+)
+def test_target_that_was_given_by_name_is_forgotten_by_name(targets: list[str], argument: str) -> None:
+    router = mesh_report(1)["Router"]
+    router["Targets"] = targets
+    advice = explain_failure(classify_error("connection refused"), "10.0.0.2:6783", router, ())
+    assert advice is not None
+    assert advice.fix.partition("weave forget ")[2].split()[0] == argument
+
+
+@pytest.mark.parametrize(
+    ("address", "port"), [("10.0.0.2:7000", 7000), ("2001:db8::2", 6783), ("10.0.0.2:{x}", 6783)]
+)
+def test_port_to_open_is_the_one_that_is_dialled(address: str, port: int) -> None:
+    advice = explain_failure(classify_error("no route to host"), address, mesh_report(1)["Router"], ())
+    assert advice is not None
+    assert f"TCP port {port} " in advice.meaning
+    assert f"TCP port {port} " in advice.fix
