@@ -39,8 +39,21 @@ def is_in_project(record: ContainerRecord, project: str) -> bool:
 
 def put_compose_services(services: Iterable[ComposeService]) -> Call[None]:
     """Replace the list of this host's services. Does nothing if the router keeps none."""
-    form = (("services", json.dumps(format_services(services))),)
+    form = (("services", json.dumps(format_services(_shrink(list(services))))),)
     return Call(method="PUT", path="/compose-services", form=form, read=check_present)
+
+
+def _shrink(services: list[ComposeService]) -> list[ComposeService]:
+    """Drop the longest lists of neighbours, so that the router does not reject all projects for one."""
+    while _is_too_large(services) and (longest := max(len(each.neighbours) for each in services)):
+        services = [
+            each._replace(neighbours=()) if len(each.neighbours) == longest else each for each in services
+        ]
+    return services
+
+
+def _is_too_large(services: Iterable[ComposeService]) -> bool:
+    return len(json.dumps(format_services(services))) > _MAX_BYTES
 
 
 def format_services(services: Iterable[ComposeService]) -> list[dict[str, object]]:
@@ -61,7 +74,7 @@ def parse_services(data: object) -> frozenset[ComposeService]:
         services = frozenset(map(_parse_service, Json(data).elements()))
     except JsonError as error:
         raise UsageError(f"invalid list of Compose services: {error}") from None
-    if len(json.dumps(format_services(services))) > _MAX_BYTES:
+    if _is_too_large(services):
         raise UsageError(f"the list of Compose services is larger than {_MAX_BYTES >> 10} KiB")
     return services
 
