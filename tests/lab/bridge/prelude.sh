@@ -58,7 +58,7 @@ compose() {
 
 finish() {
     jobs -p | xargs -r kill
-    { docker ps -aq -f label=scenario; docker ps -aq -f label=com.docker.compose.project=project; } | sort -u |
+    for label in scenario com.docker.compose.project={project,home}; do docker ps -aq -f label=$label; done | sort -u |
         xargs -r docker rm -f >/dev/null
 }
 trap finish EXIT
