@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Collection, Iterable
-from concurrent.futures import Future, wait
+from concurrent.futures import FIRST_COMPLETED, Future, wait
 from contextlib import suppress
 from threading import Thread
 from typing import Any, Final, NamedTuple
@@ -24,6 +24,8 @@ BUSY_AFTER_S: Final = 1.5
 SHORT_WAIT_S: Final = 0.25
 #: A container is busy only if it takes this many times longer than a request that needs no lock.
 _SLOW_FACTOR: Final = 4
+#: With more pending requests, the engine is probably overloaded, so further ones are sent slowly.
+_MANY_PENDING: Final = 32
 
 Details = dict[str, Any] | None
 
@@ -45,12 +47,14 @@ def inspect_each(
     """
     if _pending:
         limit_s = min(limit_s, SHORT_WAIT_S)
+    began = time.monotonic()
     requests = {key: _pending.get(key) or _send(inspect, key) for key in ids}
     if not _wait_for_all(requests.values(), limit_s):
         probed_at = time.monotonic()
         with suppress(QueryError):  # a refusal shows the speed as well
             probe()
         _wait_for_all(requests.values(), _SLOW_FACTOR * (time.monotonic() - probed_at))
+        _wait_while_responding({response for sent_at, response in requests.values() if sent_at >= began})
     return {key: request.response.result() for key, request in requests.items() if request.response.done()}
 
 
@@ -69,8 +73,14 @@ def _send(inspect: Callable[[str], Details], container_id: str) -> _Request:
 
     _pending[container_id] = request
     Thread(target=run, name="docker", daemon=True).start()
-    wait([request.response], STAGGER_S)
+    wait([request.response], SHORT_WAIT_S if len(_pending) > _MANY_PENDING else STAGGER_S)
     return request
+
+
+def _wait_while_responding(responses: set[Future[Details]]) -> None:
+    """Wait for an engine that is working through a backlog, as on a slow disk, which the probe bypasses."""
+    while done := wait(responses, SHORT_WAIT_S, FIRST_COMPLETED).done:
+        responses -= done
 
 
 def _wait_for_all(requests: Collection[_Request], limit_s: float) -> bool:

@@ -4,7 +4,7 @@ import threading
 import time
 
 from tests.fakes.docker_engine import FakeEngine
-from weave_cli.engine import lookup
+from weave_cli.engine import inspections, lookup
 from weave_cli.engine.inspections import inspect_each
 
 
@@ -33,9 +33,28 @@ def test_no_container_is_busy_if_the_whole_engine_is_slow():
     assert list(inspect_each(inspect, ["a", "b"], lambda: time.sleep(0.5), 0)) == ["a", "b"]
 
 
+def test_an_engine_that_responds_one_by_one_gets_no_pile_of_requests_and_loses_none(monkeypatch):
+    monkeypatch.setattr(inspections, "STAGGER_S", 0)
+    monkeypatch.setattr(inspections, "SHORT_WAIT_S", 60)
+    disk = threading.Lock()
+    waiting = set()
+
+    def inspect(key):
+        waiting.add(key)
+        with disk:
+            time.sleep(0.005)
+            waiting.remove(key)
+            return {"waiting": len(waiting)}
+
+    results = inspect_each(inspect, map(str, range(100)), lambda: None, 0)
+    assert len(results) == 100
+    assert max(result["waiting"] for result in results.values()) < 50
+
+
 def test_a_refresh_returns_a_busy_container_as_it_was():
     engine = FakeEngine()
     engine.add_container("web").pid = 7
     container = lookup.get_running(engine.client, "web")
     with engine.locked("web"):
         assert lookup.refresh_running(engine.client, container) is container
+    assert lookup.refresh_running(engine.client, container) == container  # leaves no request pending
