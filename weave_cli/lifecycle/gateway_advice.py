@@ -11,7 +11,7 @@ from weave_cli.base.docker_service import find_docker_service
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, LABEL, MTU_OPTION
 from weave_cli.engine import gateway_network, lookup, networks
 from weave_cli.engine.client import Docker, read_engine_facts
-from weave_cli.engine.facts import Facts, read_networks
+from weave_cli.engine.facts import Facts, read_networks, read_row_name
 from weave_cli.engine.gateway_settings import (
     BINDING_OPTION,
     ICC_OPTION,
@@ -51,8 +51,9 @@ def find_advice(client: Docker, bridge: Mapping[str, Any], settings: HostSetting
     if not differences or gateway_network.is_replaceable(client, bridge):
         return None
     endpoints = bridge.get("Containers") or {}
-    rows = (row for row in lookup.list_container_rows(client, all=True) if row["Id"] in endpoints)
-    members = sorted(lookup.inspect_rows(client, rows).details, key=_name)
+    rows = [row for row in lookup.list_container_rows(client, all=True) if row["Id"] in endpoints]
+    inspected = lookup.inspect_rows(client, rows)
+    members = sorted(inspected.details, key=_name)
     by_option = {difference.option: difference for difference in differences}
     binding = by_option.get(BINDING_OPTION)
     mtu = by_option.get(MTU_OPTION)
@@ -71,7 +72,7 @@ def find_advice(client: Docker, bridge: Mapping[str, Any], settings: HostSetting
             " and containers cannot reach the swarm's published ports on this host"
         )
     # Unless Docker is configured for a lower MTU, its other bridges have the same problem.
-    loses_packets = is_too_large and bool(members) and _has_mtu_setting(client, settings)
+    loses_packets = is_too_large and bool(rows) and _has_mtu_setting(client, settings)
 
     message = f"{DOCKER_GATEWAY_BRIDGE} lacks {', '.join(map(_describe, differences))}"
     if members:
@@ -80,7 +81,7 @@ def find_advice(client: Docker, bridge: Mapping[str, Any], settings: HostSetting
     return GatewayAdvice(
         message,
         why="; ".join(effects) or "outbound traffic and published ports differ from those on other bridges",
-        fix=_describe_fix(client, bridge, members, settings),
+        fix=_postpone(inspected.busy) or _describe_fix(client, bridge, members, settings),
         is_harmful=is_exposed or loses_packets,
     )
 
@@ -117,6 +118,12 @@ def _list_ports(container: Facts, binding: Difference | None) -> Iterator[str]:
         yield from (f"{number}/{port.partition('/')[2]}" for number in sorted(numbers))
 
 
+def _postpone(busy: Sequence[Facts]) -> str:
+    """Return the advice if there are busy containers. Commands without them would fail, or cut them off."""
+    names = ", ".join(sorted(map(read_row_name, busy)))
+    return f"# run 'weave doctor' when these containers are no longer busy: {names}" if busy else ""
+
+
 def _describe_fix(
     client: Docker, bridge: Mapping[str, Any], members: Sequence[Facts], settings: HostSettings
 ) -> str:
@@ -128,7 +135,11 @@ def _describe_fix(
     after: list[str] = []
     # Stopping would delete a container that was run with --rm.
     lasting = [member for member in members if not member["HostConfig"].get("AutoRemove")]
-    if stopped := [*map(_name, lasting), *_list_guests(client, lasting)]:
+    guests = _inspect_guests(client, lasting)
+    if guests.busy:
+        return _postpone(guests.busy)
+    lasting_guests = [guest for guest in guests.details if not guest["HostConfig"].get("AutoRemove")]
+    if stopped := [*map(_name, lasting + lasting_guests)]:
         before.append(f"docker stop {' '.join(stopped)}")
     for name, network, connect in _list_reconnections(client, bridge, members, lasting):
         before.append(f"docker network disconnect {shlex.quote(network)} {name}")
@@ -147,14 +158,12 @@ def _describe_fix(
     return "; ".join([*before, replace, *after])
 
 
-def _list_guests(client: Docker, owners: Sequence[Facts]) -> Iterator[str]:
-    """Yield the containers in the network namespaces of the owners, which a restart would cut off."""
+def _inspect_guests(client: Docker, owners: Sequence[Facts]) -> lookup.Inspected:
+    """Inspect the containers in the network namespaces of the owners, which a restart would cut off."""
     modes = {f"container:{key}" for owner in owners for key in (owner["Id"], _name(owner))}
     rows = lookup.list_container_rows(client)
     guests = (row for row in rows if (row.get("HostConfig") or {}).get("NetworkMode") in modes)
-    for guest in lookup.inspect_rows(client, guests).details:
-        if not guest["HostConfig"].get("AutoRemove"):
-            yield _name(guest)
+    return lookup.inspect_rows(client, guests)
 
 
 class _Reconnection(NamedTuple):

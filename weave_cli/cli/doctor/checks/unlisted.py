@@ -12,7 +12,7 @@ from weave_cli.base.names import MESH_NETWORK
 from weave_cli.cli.doctor.findings import Finding, note
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import RunningContainer
-from weave_cli.engine.lookup import list_running
+from weave_cli.engine.lookup import inspect_rows, list_container_rows
 
 
 def check_unlisted(client: Docker, prefixes: Mapping[str, Sequence[str]]) -> Iterator[Finding]:
@@ -20,7 +20,9 @@ def check_unlisted(client: Docker, prefixes: Mapping[str, Sequence[str]]) -> Ite
     if not prefixes:
         return
     served = {name: prefixes[key] for name, key in map_shared_network_ids(client).items() if key in prefixes}
-    containers = list(list_running(client))
+    inspected = inspect_rows(client, list_container_rows(client))
+    busy = {row["Id"] for row in inspected.busy}
+    containers = [container for container in inspected.running if read_network_owner(container) not in busy]
     attached = {container.id for container in containers if find_attached_link(container)}
     yield from find_unlisted(containers, attached, served)
 
