@@ -44,7 +44,9 @@ class _Container(FakeContainer):
 
     def to_row(self):
         status = f"Exited ({self.exit_status})" if self.status == "exited" else self.status
-        networks = {"Networks": self.stale_networks or self.networks}
+        omitted = dict.fromkeys(("Aliases", "DNSNames", "Links"))
+        entries = self.stale_networks or self.networks
+        networks = {"Networks": {key: entry | omitted for key, entry in entries.items()}}
         return {**super().to_row(), "Status": status, "NetworkSettings": networks}
 
     def to_details(self):

@@ -39,15 +39,20 @@ class NetworkKeeper:
         self._warned: set[str] = set()
         self._reconnecting = asyncio.Lock()
         self._late_reconnects = Tasks("cannot connect a container that was busy")
+        #: Networks whose reconnect is about to be repeated. Each busy container asks for that once per read.
+        self._due: set[str] = set()
 
     async def _reconnect(self, network: str) -> None:
         """Connect stopped containers whose network of that name was pruned. Raises DockerError."""
         async with self._reconnecting:
+            self._due.discard(network)
             await self._reconnect_responsive(network)
 
     async def _reconnect_responsive(self, network: str) -> None:
         def repeat() -> None:
-            self._late_reconnects.start(self._reconnect(network))
+            if network not in self._due:
+                self._due.add(network)
+                self._late_reconnects.start(self._reconnect(network))
 
         for container in await self._docker.read_many(
             lambda client: list(list_disconnected(client, network)), repeat

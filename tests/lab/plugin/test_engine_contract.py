@@ -135,6 +135,10 @@ def observe_references(docker):
         docker.start("user")
         yield "started", describe()
         docker.remove("user")
+    docker.run("user", "app", NetworkingConfig={"EndpointsConfig": {"app": {"Aliases": ["alias"]}}})
+    (row,) = docker.call("GET", "/containers/json?limit=1")
+    yield "aliases in the list", row["NetworkSettings"]["Networks"]["app"]["Aliases"]
+    docker.remove("user")
     twice = {
         "Image": "busybox",
         "Cmd": ["true"],

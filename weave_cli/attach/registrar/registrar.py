@@ -344,11 +344,13 @@ class Registrar(ABC):
         wanted: dict[str, Set[DnsName]] = {}
         for key in ids:
             if key not in inspections or isinstance(inspections[key].exception(), QueryError):
-                names = await self._keep(running[key], domain)
                 if key in selected:
-                    wanted[key] = names
+                    wanted[key] = await self._keep(running[key], domain)
                     self._catch_up(key)
-                elif key not in inspections:
+                    continue
+                if key not in published:  # another process may know more about it
+                    await self._keep(running[key], domain)
+                if key not in inspections:
                     self._refresh_record(key)
             elif container := inspections[key].result():  # if it has just stopped, an event follows
                 await self._put_record(container)

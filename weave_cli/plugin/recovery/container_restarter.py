@@ -61,6 +61,8 @@ class ContainerRestarter:
         self._pauses_s = pauses_s
         self._connecting = asyncio.Lock()
         self._wake = asyncio.Event()
+        #: What earlier checks have started while they skipped a busy container, which may need one of these.
+        self._started_earlier: list[set[str]] = []
 
     def wake(self) -> None:
         self._wake.set()
@@ -83,11 +85,17 @@ class ContainerRestarter:
                     raise
 
     async def _restart_failed(self) -> None:
+        started = set[str]().union(*self._started_earlier)
+        self._started_earlier.clear()
+
+        def resume() -> None:
+            self._started_earlier.append(started)
+            self.wake()
+
         failed, dependents = await self._docker.read_many(
-            lambda client: _list_wanted(client, self._drivers, self._fingerprints), self.wake
+            lambda client: _list_wanted(client, self._drivers, self._fingerprints, started), resume
         )
         limit = asyncio.Semaphore(_MAX_PARALLEL)
-        started: set[str] = set()
         for stage in list_stages((*failed, *dependents)):
             due = [entry for entry in stage if entry not in dependents or not entry.needs.isdisjoint(started)]
             ids = [entry.id for entry in due]
@@ -127,10 +135,11 @@ def _log_started(failed: FailedContainer) -> None:
 
 
 def _list_wanted(
-    client: Docker, drivers: frozenset[str], fingerprints: Collection[str]
+    client: Docker, drivers: frozenset[str], fingerprints: Collection[str], started: set[str]
 ) -> tuple[list[FailedContainer], list[FailedContainer]]:
     """Return the containers to start: those that failed without weave, and those that need one of them."""
     failed = list(list_failed(client, [network.id for network in list_networks_using(client, drivers)]))
-    dependents = select_dependents(list_failed_dependents(client), list_keys(failed)) if failed else []
+    needed = started | list_keys(failed)
+    dependents = select_dependents(list_failed_dependents(client), needed) if needed else []
     wanted = select_wanted(client, [*failed, *dependents], fingerprints)
     return [entry for entry in failed if entry in wanted], [entry for entry in dependents if entry in wanted]

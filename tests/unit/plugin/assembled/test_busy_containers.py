@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from tests.fakes.docker_commands import RefusedError
-from weave_cli.engine import lookup
+from weave_cli.engine import lookup, recovery
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.net.addresses import format_address
 from weave_cli.router_api import container_calls, endpoints
@@ -177,3 +177,62 @@ def test_a_stopped_container_returns_to_a_pruned_network_when_its_lock_ends(host
         assert pruned["Id"] not in (host.docker.endpoint(name)["NetworkID"] for name in ("first", "last"))
     host.wait(1)
     assert host.docker.endpoint("busy")["NetworkID"] != pruned["Id"]
+
+
+def test_repeated_reconnects_do_not_multiply_as_locks_end(host, monkeypatch):
+    reads = []
+
+    def list_disconnected(client, network):
+        reads.append(network)
+        return recovery.list_disconnected(client, network)
+
+    host.launch()
+    names = [f"busy{number}" for number in range(5)]
+    for name in names:
+        host.docker.run(name)
+        host.docker.stop(name)
+    host.wait(100)
+    with host.engine.locked(*names):
+        host.docker.prune_networks()
+        host.wait(100)
+        monkeypatch.setattr("weave_cli.plugin.docker_networks.list_disconnected", list_disconnected)
+        for name in names:
+            host.engine.unlock(name)
+            host.wait(1)
+    # A container has up to two inspections: one is sent, and one waits for it.
+    assert len(names) <= len(reads) <= 2 * len(names)
+
+
+def test_a_failed_sidecar_follows_its_owner_when_its_lock_ends(host):
+    host.launch()
+    host.docker.run("web", restart="always")
+    host.docker.run("busy", "container:web", restart="always")
+    host.docker.stop("busy", "web")
+    host.plugin.stop()
+    for name in ("web", "busy"):
+        with pytest.raises(RefusedError):
+            host.docker.start(name)
+    with host.engine.locked("busy"):
+        host.start_plugin()
+        host.wait(100)
+        assert host.docker.is_running("web")
+    host.wait(1)
+    assert host.docker.is_running("busy")
+
+
+def test_the_proxy_leaves_the_plugins_record_of_a_busy_container(host):
+    host.launch()
+    host.start_proxy()
+    host.docker.create_network("local", "bridge", "10.99.0.0/24", address_driver="default")
+    host.docker.run("busy", "local")
+    host.wait(70)  # the proxy has inspected it without the network
+    connection = {"Container": "busy", "EndpointConfig": {"Aliases": ["alias"]}}
+    host.docker.call("POST", "/networks/weave/connect", connection)
+    host.wait(2)
+    before = read_records(host)
+    assert "alias" in before["busy"].endpoints[0].names
+    with host.engine.locked("busy"):
+        with host.docker_restarting():  # makes the proxy compare all records
+            host.plugin.abort()
+        host.wait(30)
+        assert read_records(host) == before
