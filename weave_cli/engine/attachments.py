@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from weave_cli.engine.client import Docker
 from weave_cli.engine.docker_network import DockerNetwork, decode_network
-from weave_cli.engine.facts import STOPPED_STATUSES, read_endpoints, read_networks, read_row_name
+from weave_cli.engine.facts import SHORT_ID_LENGTH, STOPPED_STATUSES, read_endpoints, read_row_name
 from weave_cli.engine.lookup import inspect_network, list_container_rows, list_network_rows, list_newest_rows
+from weave_cli.engine.network_references import read_by_name
 
 #: States of a container that runs, or that Docker is about to restart.
 RUNNING_STATES: Final = frozenset({"running", "paused", "restarting"})
@@ -47,12 +48,15 @@ def list_networks_using(client: Docker, drivers: Collection[str]) -> list[Docker
     return [entry for entry in networks if entry.driver in drivers or entry.address_driver in drivers]
 
 
-def list_attachments(client: Docker, networks: Collection[str] = ()) -> list[Attachment]:
+def list_attachments(
+    client: Docker, all_networks: Collection[DockerNetwork], networks: Collection[str] = ()
+) -> list[Attachment]:
     """The networks of all running containers, and a stopped one of each of these `networks` that has any.
 
     This runs after each start, so it must not list all exited containers.
     """
-    stopped = list(_sample_stopped(client, set(networks)))
+    names = {network.id: network.name for network in all_networks}
+    stopped = list(_sample_stopped(client, set(networks), names))
     running = list_container_rows(client, all=True, filters={"status": sorted(RUNNING_STATES)})
     rows = {row["Id"]: row for row in (*stopped, *running)}.values()
     return [
@@ -65,19 +69,22 @@ def list_attachments(client: Docker, networks: Collection[str] = ()) -> list[Att
             mac=entry.get("MacAddress") or "",
         )
         for row in rows
-        for network, entry in read_networks(row).items()
+        for network, entry in read_by_name(row, names).items()
     ]
 
 
-def _sample_stopped(client: Docker, networks: set[str]) -> Iterator[dict[str, Any]]:
+def _sample_stopped(client: Docker, networks: set[str], names: Mapping[str, str]) -> Iterator[dict[str, Any]]:
     """Yield rows that include a stopped container of each network that has any."""
     while networks:
-        filters: dict[str, Sequence[str]] = {"status": STOPPED_STATUSES, "network": sorted(networks)}
+        # Before a container's first start, the filter matches only what the user has written.
+        ids = [key for key, name in names.items() if name in networks]
+        references = sorted((*networks, *ids, *(key[:SHORT_ID_LENGTH] for key in ids)))
+        filters: dict[str, Sequence[str]] = {"status": STOPPED_STATUSES, "network": references}
         rows = list_newest_rows(client, _SAMPLE_SIZE, **filters)
         yield from rows
         if len(rows) < _SAMPLE_SIZE:
             return
-        remaining = networks.difference(*map(read_networks, rows))
+        remaining = networks.difference(*(read_by_name(row, names) for row in rows))
         if remaining == networks:  # the filter also matches the start of another network's ID
             yield from list_container_rows(client, all=True, filters=filters)
             return

@@ -35,6 +35,14 @@ def list_joined(container: Facts, names: Mapping[str, str]) -> list[tuple[str, F
     ]
 
 
+def read_by_name(container: Facts, names: Mapping[str, str]) -> dict[str, Facts]:
+    """Return the settings of each endpoint by its network's name. A removed network keeps its key."""
+    return {
+        names.get(entry.get("NetworkID") or find_network_id(key, names) or "", key): entry
+        for key, entry in read_networks(container).items()
+    }
+
+
 def is_created_on(container: Facts, network: str) -> bool:
     """Whether the container's network mode refers to the network of this name, which may be gone."""
     names = {entry.get("NetworkID") or key: key for key, entry in read_networks(container).items()}

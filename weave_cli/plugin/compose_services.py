@@ -7,8 +7,9 @@ from collections.abc import Iterable, Mapping
 
 from weave_cli.attach.records import list_name_scopes, read_project
 from weave_cli.engine.client import Docker
-from weave_cli.engine.facts import Facts, read_networks
+from weave_cli.engine.facts import Facts
 from weave_cli.engine.lookup import list_container_rows, list_network_rows
+from weave_cli.engine.network_references import read_by_name
 from weave_cli.router_api.compose_services import ComposeService
 from weave_cli.router_api.container_records import MAX_TEXT_LENGTH
 from weave_cli.router_api.discovery import ONEOFF_LABEL, PROJECT_LABEL, SERVICE_LABEL
@@ -20,14 +21,18 @@ def list_services(docker: Docker) -> frozenset[ComposeService]:
     if not containers:
         return frozenset()
     scopes = list_name_scopes(docker)
-    weave_ids = {
-        row["Name"]: scopes[row["Id"]].id for row in list_network_rows(docker) if row["Id"] in scopes
-    }
-    return derive_services(containers, weave_ids)
+    names = {row["Id"]: row["Name"] for row in list_network_rows(docker)}
+    weave_ids = {name: scopes[key].id for key, name in names.items() if key in scopes}
+    return derive_services(containers, weave_ids, names)
 
 
-def derive_services(containers: Iterable[Facts], weave_ids: Mapping[str, str]) -> frozenset[ComposeService]:
-    """Group the rows of `docker ps`. weave_ids: the IDs that records have for networks, by name."""
+def derive_services(
+    containers: Iterable[Facts], weave_ids: Mapping[str, str], names: Mapping[str, str] = {}
+) -> frozenset[ComposeService]:
+    """Group the rows of `docker ps`.
+
+    weave_ids: the IDs that records have for networks, by name. names: those of all networks, by Docker's ID.
+    """
     projects: dict[str, dict[str, set[str]]] = defaultdict(lambda: defaultdict(set))
     for row in containers:
         labels = row.get("Labels") or {}
@@ -35,7 +40,7 @@ def derive_services(containers: Iterable[Facts], weave_ids: Mapping[str, str]) -
         name = labels.get(SERVICE_LABEL, "")[:MAX_TEXT_LENGTH]
         if project and name and labels.get(ONEOFF_LABEL) != "True":
             # Docker resolves no names on its default network.
-            projects[project][name] |= read_networks(row).keys() - {"bridge"}
+            projects[project][name] |= read_by_name(row, names).keys() - {"bridge"}
     services = set()
     for project, joined in projects.items():
         clients = sorted(name for name, networks in joined.items() if networks & weave_ids.keys())

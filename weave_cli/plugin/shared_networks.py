@@ -162,7 +162,7 @@ class SharedNetworks(NetworkKeeper):
         self._watched_ids.update(network.id for network in networks)
         members = defaultdict(list)
         names = defined.union(network.name for network in networks)
-        for attachment in await self._docker.call(list_attachments, names) if names else ():
+        for attachment in await self._docker.call(list_attachments, all_networks, names) if names else ():
             members[attachment.network].append(attachment)
         self._clashes.update(all_networks, defined, requested, router_instance, with_containers=set(members))
         self._watched_ids = {network.id for network in networks}

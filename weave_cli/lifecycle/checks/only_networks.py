@@ -26,9 +26,10 @@ def check_unused(client: Docker, listed: Sequence[str]) -> None:
 
 
 def _list_container_uses(client: Docker, listed: Sequence[str]) -> Iterator[str]:
-    running = [attachment for attachment in list_attachments(client) if attachment.is_running]
+    networks = list_driver_networks(client)
+    running = [attachment for attachment in list_attachments(client, networks) if attachment.is_running]
     keys = list_keys(listed)
-    for network in list_driver_networks(client):
+    for network in networks:
         is_isolated = "automatic network" in list_restrictions(network.options, is_internal=False)
         is_listed = is_isolated and network.options.get(SHARED_KEY_OPTION) in keys
         if network.driver in ALL_DRIVERS and not is_listed:

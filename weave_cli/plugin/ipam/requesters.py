@@ -13,6 +13,7 @@ from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import Facts, read_networks, uses_other_namespace
 from weave_cli.engine.lookup import inspect_network, list_container_rows, list_newest_rows
+from weave_cli.engine.network_references import find_network_id
 from weave_cli.router_api.discovery import ONEOFF_LABEL
 
 #: This many of the newest exited containers are listed, and as many of the exited replicas of Compose.
@@ -58,10 +59,11 @@ class _Networks:
     def __init__(self, client: Docker, subnet: str, address_drivers: Collection[str]) -> None:
         networks = list_driver_networks(client)
         self._members: list[set[str]] = []
-        self._others = {key for network in networks for key in (network.id, network.name)}
+        self._names = {network.id: network.name for network in networks}
+        self._others = set(self._names)
         for network in networks:
             if network.address_driver in address_drivers and network.subnet == subnet:
-                self._others -= {network.id, network.name}
+                self._others.remove(network.id)
                 endpoints = ((inspect_network(client, network.id) or {}).get("Containers") or {}).items()
                 # While a container starts, its endpoint has its name, but not its ID.
                 self._members.append(
@@ -79,11 +81,11 @@ class _Networks:
             for row in rows
             if not all(names.intersection((row["Id"], *(row.get("Names") or ()))) for names in self._members)
             and not uses_other_namespace((row.get("HostConfig") or {}).get("NetworkMode") or "")
-            and not _joins_only(row, self._others)
+            and not _joins_only(row, self._others, self._names)
         }
 
 
-def _joins_only(row: Mapping[str, Any], networks: Collection[str]) -> bool:
+def _joins_only(row: Mapping[str, Any], networks: Collection[str], names: Mapping[str, str]) -> bool:
     """Whether a stopped container joins only these networks at its start, or others with a fixed address.
 
     A running one may be joining any. Without networks, Docker chooses one at the start.
@@ -93,7 +95,8 @@ def _joins_only(row: Mapping[str, Any], networks: Collection[str]) -> bool:
         row.get("State") in ("created", "exited")
         and bool(entries)
         and all(
-            (entry.get("NetworkID") or name) in networks or (entry.get("IPAMConfig") or {}).get("IPv4Address")
-            for name, entry in entries.items()
+            (entry.get("NetworkID") or find_network_id(key, names)) in networks
+            or (entry.get("IPAMConfig") or {}).get("IPv4Address")
+            for key, entry in entries.items()
         )
     )
