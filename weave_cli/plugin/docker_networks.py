@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Sequence
+from http import HTTPStatus
 from typing import Final
 
 from weave_cli.base.backoff import Backoff
@@ -17,6 +18,7 @@ from weave_cli.daemon.tasks import Tasks
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.engine.docker_network import DockerNetwork
+from weave_cli.engine.errors import QueryError
 from weave_cli.engine.networks import create_network, remove_network
 from weave_cli.engine.recovery import list_disconnected, reconnect
 from weave_cli.router_api.aio import AsyncRouterClient
@@ -25,6 +27,7 @@ log = logging.getLogger(__name__)
 
 _RETRY_S: Final = 1.0
 _MAX_RETRY_S: Final = 10.0
+_REFUSALS: Final = (HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN)
 
 #: By then Docker has finished any request that a killed predecessor of this process sent.
 _RECHECK_S: Final = 30.0
@@ -123,6 +126,8 @@ class DefaultNetwork(NetworkKeeper):
                 await self._ensure_once(may_create=may_create)
                 return
             except (DockerError, RouterError) as error:
+                if may_create and isinstance(error, QueryError) and error.status in _REFUSALS:
+                    raise  # a task that keeps failing is reported, which ends the wait of a launch
                 if error.message != last_message:
                     last_message = error.message
                     log.warning("cannot create network %s yet: %s", self._name, last_message)
