@@ -7,13 +7,13 @@ abandoned or repeated: it waits in its thread, and later reads share it.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Collection, Iterable
 from concurrent.futures import FIRST_COMPLETED, Future, wait
 from contextlib import suppress
 from threading import Thread
 from typing import Any, Final, NamedTuple
 
+from weave_cli.base.clock import read_steady
 from weave_cli.engine.errors import QueryError
 
 #: The next container is inspected after this time, even if the previous one has not responded.
@@ -47,19 +47,19 @@ def inspect_each(
     """
     if _pending:
         limit_s = min(limit_s, SHORT_WAIT_S)
-    began = time.monotonic()
+    began = read_steady()
     requests = {key: _pending.get(key) or _send(inspect, key) for key in ids}
     if not _wait_for_all(requests.values(), limit_s):
-        probed_at = time.monotonic()
+        probed_at = read_steady()
         with suppress(QueryError):  # a refusal shows the speed as well
             probe()
-        _wait_for_all(requests.values(), _SLOW_FACTOR * (time.monotonic() - probed_at))
+        _wait_for_all(requests.values(), _SLOW_FACTOR * (read_steady() - probed_at))
         _wait_while_responding({response for sent_at, response in requests.values() if sent_at >= began})
     return {key: request.response.result() for key, request in requests.items() if request.response.done()}
 
 
 def _send(inspect: Callable[[str], Details], container_id: str) -> _Request:
-    request = _Request(time.monotonic(), Future())
+    request = _Request(read_steady(), Future())
 
     def run() -> None:
         try:
@@ -85,6 +85,7 @@ def _wait_while_responding(responses: set[Future[Details]]) -> None:
 
 def _wait_for_all(requests: Collection[_Request], limit_s: float) -> bool:
     """Wait until each request has a response or is `limit_s` old, and return whether all have one."""
-    for sent_at, response in requests:
-        wait([response], sent_at + limit_s - time.monotonic())
-    return all(request.response.done() for request in requests)
+    for sent_at, response in sorted(requests, key=lambda request: request.sent_at, reverse=True):
+        if not wait([response], sent_at + limit_s - read_steady()).done:
+            return False  # the remaining ones are older
+    return True
