@@ -164,7 +164,9 @@ class Play:
 
     def _stop(self, name):
         """An init process that has not started its program yet would lose the signal."""
-        self._wait_for_program(self._docker.inspect(name)["State"]["Pid"])
+        state = self._docker.inspect(name)["State"]
+        assert state["Running"], state  # `_step` only records a failed start
+        self._wait_for_program(state["Pid"])
         self._docker.stop(name)
 
     def _step(self, command, *arguments, **options):
