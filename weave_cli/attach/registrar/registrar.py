@@ -348,7 +348,7 @@ class Registrar(ABC):
                     wanted[key] = await self._keep(running[key], domain)
                     self._catch_up(key)
                     continue
-                if key not in published:  # another process may know more about it
+                if key in self._names or key not in published:  # otherwise, another process knows it better
                     await self._keep(running[key], domain)
                 if key not in inspections:
                     self._refresh_record(key)
