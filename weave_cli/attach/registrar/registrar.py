@@ -286,7 +286,9 @@ class Registrar(ABC):
 
     async def _put_record(self, container: RunningContainer) -> None:
         with self._logging_failure(f"update the record of {container.id[:12]}"):
-            await self._records.update(container)
+            was_published = self._records.is_published(container.id)
+            if await self._records.update(container) is None and was_published:
+                self._refresh_record(container.id)  # it may have restarted, as in `_remove_record`
 
     async def _withdraw_maybe_named(self, container_id: str) -> None:
         if container_id in self._maybe_named:
