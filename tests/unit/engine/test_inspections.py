@@ -4,6 +4,7 @@ import threading
 import time
 
 from tests.fakes.docker_engine import FakeEngine
+from tests.fakes.locks import locked
 from weave_cli.engine import inspections, lookup
 from weave_cli.engine.inspections import inspect_each
 
@@ -55,6 +56,5 @@ def test_a_refresh_returns_a_busy_container_as_it_was():
     engine = FakeEngine()
     engine.add_container("web").pid = 7
     container = lookup.get_running(engine.client, "web")
-    with engine.locked("web"):
+    with locked(engine, "web"):
         assert lookup.refresh_running(engine.client, container) is container
-    assert lookup.refresh_running(engine.client, container) == container  # leaves no request pending

@@ -26,7 +26,7 @@ from weave_cli.deploy.image.recipe import (
 )
 from weave_cli.deploy.image.tarball import tar_chunks
 from weave_cli.engine.client import Docker, docker_errors
-from weave_cli.engine.lookup import find_image_id
+from weave_cli.engine.lookup import find_image_id, inspect_rows, list_container_rows
 
 #: stale: built from a different installation. aged: system libraries have been updated since the build.
 ImageState = Literal["missing", "stale", "aged", "current"]
@@ -120,8 +120,13 @@ def parse_import_response(response: str) -> str:
 def _remove_unless_used(client: Docker, image_id: str) -> None:
     """Remove the image unless a container uses it or it has another tag."""
     with contextlib.suppress(APIError):
-        if not client.images.get(image_id).tags:
+        if not client.images.get(image_id).tags and not _would_removal_block(client):
             client.api.remove_image(image_id)
+
+
+def _would_removal_block(client: Docker) -> bool:
+    """Docker may lock each container to check that an image is unused. A later upgrade removes the image."""
+    return bool(inspect_rows(client, list_container_rows(client, all=True)).busy)
 
 
 def list_outdated_images(client: Docker) -> list[str]:
@@ -139,7 +144,10 @@ def list_outdated_images(client: Docker) -> list[str]:
 
 def remove_outdated_images(client: Docker) -> None:
     """Remove the images of other builds, unless containers use them."""
-    for name in list_outdated_images(client):
+    names = list_outdated_images(client)
+    if not names or _would_removal_block(client):
+        return
+    for name in names:
         with docker_errors(f"remove image {name}"), contextlib.suppress(APIError):
             client.api.remove_image(name)
 

@@ -3,9 +3,9 @@
 import pytest
 
 from tests.fakes.docker_engine import FakeEngine
+from tests.fakes.locks import locked
 from weave_cli.cli.doctor.checks.unlisted import check_unlisted
 from weave_cli.engine.gateway_settings import HostSettings
-from weave_cli.engine.lookup import list_running
 from weave_cli.lifecycle.gateway_advice import find_advice
 
 
@@ -14,8 +14,7 @@ def engine():
     engine = FakeEngine()
     mode = {"NetworkMode": f"container:{engine.add('web', pid=7).id}"}
     engine.add("sidecar", pid=8, host_config=mode, labels={"traefik.enable": "true"})
-    yield engine
-    list_running(engine.client)  # waits for pending requests, which the next test would share
+    return engine
 
 
 @pytest.mark.parametrize("busy", ["web", "sidecar"])
@@ -29,7 +28,7 @@ def test_the_gateway_bridge_is_not_replaced_without_a_busy_container(engine, bus
     }
     settings = HostSettings({}, uplink_mtu=1400)
     assert find_advice(engine.client, bridge, settings).fix.startswith("docker stop web sidecar;")
-    with engine.locked(busy):
+    with locked(engine, busy):
         fix = find_advice(engine.client, bridge, settings).fix
     assert fix == f"# run 'weave doctor' when these containers are no longer busy: {busy}"
 
@@ -37,5 +36,5 @@ def test_the_gateway_bridge_is_not_replaced_without_a_busy_container(engine, bus
 def test_a_sidecar_of_a_busy_container_is_not_reported_as_unlisted(engine):
     prefixes = {"name:weave": ["traefik."]}
     assert list(check_unlisted(engine.client, prefixes))
-    with engine.locked("web"):
+    with locked(engine, "web"):
         assert not list(check_unlisted(engine.client, prefixes))
