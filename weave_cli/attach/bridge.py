@@ -40,14 +40,15 @@ def accept_bridges(reporter: Reporter) -> None:
     """Make firewalld accept traffic between containers, and network managers ignore our interfaces."""
     _warn_on_failure(firewalld.accept_bridges, reporter, NoticeCode.FIREWALL)
     _warn_on_failure(network_managers.configure, reporter, NoticeCode.NOTE)
-    dhcp_clients.warn_about_dhcp_clients(reporter)
+    dhcp_clients.warn_about_connman(reporter)
 
 
 def warn_about_firewall(subnet: Cidr, reporter: Reporter) -> None:
-    """Warn if the host's firewall blocks its containers or a LAN, or cannot be saved. Takes a second.
+    """Warn about dhcpcd, and a firewall that blocks containers or a LAN or cannot be saved. Takes seconds.
 
     subnet: the containers' subnet.
     """
+    dhcp_clients.warn_about_dhcpcd(reporter)
     with suppress(HostError):
         if problem := saved_rules.find_save_problem():
             warning = f"WARNING: {problem}; {saved_rules.CONSEQUENCE}.\n{saved_rules.REMEDY}"

@@ -42,9 +42,9 @@ def _find_problems(host):
 def test_doctor_ends_what_other_programs_do_to_our_devices(spare_host):
     host = spare_host
     debian.unpack_once(["dhcpcd-base"], _ROOT)
-    host.run(f"{_CONFIGURE}{_DHCPCD} --background eth0")
+    host.run(f"{_CONFIGURE}{_DHCPCD} --background -M eth0")
     assert "dhcpcd" not in host.run("weave launch-router 2>&1", timeout=LIMIT_S)
-    host.run(f"weave stop && {_DHCPCD} --exit eth0 && {_DHCPCD} --background")
+    host.run(f"weave stop && {_DHCPCD} --exit && {_DHCPCD} --background")
     assert "WARNING: dhcpcd is not configured" in host.run("weave launch 2>&1", timeout=LIMIT_S)
 
     subnet = host.run("weave network create shop")

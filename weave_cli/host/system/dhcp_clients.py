@@ -5,7 +5,10 @@ Unlike the programs in network_managers.py, they read only one file, which is th
 
 from __future__ import annotations
 
+import os
 import re
+import socket
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from fnmatch import fnmatchcase
@@ -15,7 +18,7 @@ from typing import Final, NamedTuple
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.escaping import quote_argument
 from weave_cli.base.host_files import on_host, real_host_path
-from weave_cli.base.host_text import read_host_text
+from weave_cli.base.host_text import read_host_text, read_rows
 from weave_cli.base.names import VXLAN_DEVICE, host_link
 from weave_cli.base.reporter import Reporter
 from weave_cli.net.networks import Network
@@ -28,6 +31,9 @@ _SAMPLE_DEVICES: Final = (VXLAN_DEVICE, Network(1).vxlan, Network(1).exposure, h
 _DHCPCD_FILE: Final = "/etc/dhcpcd.conf"
 #: A dhcpcd that serves one named interface has that name in the name of its file.
 _DHCPCD_PID_FILES: Final = ("/run/dhcpcd/pid", "/run/dhcpcd.pid")
+#: dhcpcd waits up to this long before its first request on a new device.
+_DHCPCD_DELAY_S: Final = 2.0
+_DEVICE_COLUMN: Final = 4  # in /proc/net/packet
 
 _CONNMAN_FILE: Final = "/etc/connman/main.conf"
 _CONNMAN_KEY: Final = "NetworkInterfaceBlacklist"
@@ -42,21 +48,37 @@ class DhcpClient(NamedTuple):
     """A restart would remove the addresses of other devices, such as Docker's bridges or a VPN."""
 
 
-def warn_about_dhcp_clients(reporter: Reporter) -> None:
-    for client in list_dhcp_clients():
-        reporter.notice(
-            f"WARNING: {client.service} is not configured to ignore weave's devices, so {CONSEQUENCE}."
-            " See 'weave doctor'.",
-            NoticeCode.NOTE,
-        )
+def warn_about_connman(reporter: Reporter) -> None:
+    """Call this before our devices exist: afterwards, a remote user may be cut off."""
+    for client in _list_connman("vethw"):
+        _warn(client.service, reporter)
+
+
+def warn_about_dhcpcd(reporter: Reporter) -> None:
+    """Call this once our devices exist."""
+    if not _dhcpcd_may_take_devices():
+        return
+    if not _dhcpcd_listens():
+        time.sleep(_DHCPCD_DELAY_S)
+    if _dhcpcd_listens():
+        _warn("dhcpcd", reporter)
+
+
+def _warn(service: str, reporter: Reporter) -> None:
+    problem = f"{service} is not configured to ignore weave's devices"
+    reporter.notice(f"WARNING: {problem}, so {CONSEQUENCE}. See 'weave doctor'.", NoticeCode.NOTE)
 
 
 def list_dhcp_clients(veth_prefix: str = "vethw") -> Iterator[DhcpClient]:
-    """Yield the programs that would configure our devices. veth_prefix: the veth devices to exclude."""
-    if _dhcpcd_takes_devices():
+    """Yield the programs that configure our devices. veth_prefix: the veth devices to exclude."""
+    if _dhcpcd_may_take_devices() and _dhcpcd_listens():
         # After an `interface` line, the option would have no effect. dhcpcd ignores bridges.
         script = f"1i denyinterfaces weave?* {veth_prefix}*"
         yield DhcpClient("dhcpcd", f"sed -i --follow-symlinks '{script}' {_DHCPCD_FILE}")
+    yield from _list_connman(veth_prefix)
+
+
+def _list_connman(veth_prefix: str) -> Iterator[DhcpClient]:
     lists = re.findall(rf"(?m)^\s*{_CONNMAN_KEY}\s*=(.*)", _read_file(_CONNMAN_FILE))
     prefixes = _split(lists[-1:]) if lists else _CONNMAN_DEFAULT
     if any(_connman_takes_devices(arguments, prefixes) for arguments in _list_command_lines("connmand")):
@@ -66,8 +88,19 @@ def list_dhcp_clients(veth_prefix: str = "vethw") -> Iterator[DhcpClient]:
         yield DhcpClient("connman", edit, needs_reboot=True)
 
 
-def _dhcpcd_takes_devices() -> bool:
-    """dhcpcd overwrites its command line, so only its files show which interfaces it serves."""
+def _dhcpcd_listens() -> bool:
+    """Whether it has a packet socket on one of our devices. It erases arguments such as `-z eth0`."""
+    ours = {str(index) for index, name in socket.if_nameindex() if name.startswith(("weave", "vethw"))}
+    for process in _list_processes("dhcpcd"):
+        with suppress(OSError):
+            rows = read_rows(process / "net/packet")
+            sockets = {f"socket:[{row[-1]}]" for row in rows if row[_DEVICE_COLUMN] in ours}
+            if any(os.readlink(file) in sockets for file in (process / "fd").iterdir()):
+                return True
+    return False
+
+
+def _dhcpcd_may_take_devices() -> bool:
     pids = filter(str.isdecimal, (_read_file(path).strip() for path in _DHCPCD_PID_FILES))
     config = _read_file(_DHCPCD_FILE)
     if not config or not any(_runs(_PROCESSES / pid, "dhcpcd") for pid in pids):
@@ -100,10 +133,13 @@ def _split(lists: Sequence[str]) -> list[str]:
 
 
 def _list_command_lines(program: str) -> Iterator[str]:
-    for process in _PROCESSES.glob("[0-9]*"):
-        if _runs(process, program):
-            with suppress(OSError):
-                yield read_host_text(process / "cmdline")
+    for process in _list_processes(program):
+        with suppress(OSError):
+            yield read_host_text(process / "cmdline")
+
+
+def _list_processes(program: str) -> Iterator[Path]:
+    return (process for process in _PROCESSES.glob("[0-9]*") if _runs(process, program))
 
 
 def _runs(process: Path, program: str) -> bool:

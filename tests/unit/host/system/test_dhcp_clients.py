@@ -21,6 +21,10 @@ def write(tmp_path, monkeypatch):
     monkeypatch.setattr(dhcp_clients, "_PROCESSES", tmp_path / "proc")
     write_file("proc/7/ns/net", "")
     (tmp_path / "proc/self").symlink_to("7")
+    monkeypatch.setattr(dhcp_clients.socket, "if_nameindex", lambda: [(2, "eth0"), (5, "weave-vxlan")])
+    write_file("proc/7/net/packet", "0 3 3 0003 5 1 0 0 900\n")
+    (tmp_path / "proc/7/fd").mkdir()
+    (tmp_path / "proc/7/fd/3").symlink_to("socket:[900]")
     return write_file
 
 
@@ -67,6 +71,14 @@ def test_connman(write, tmp_path, options, config, services):
     write("proc/7/cmdline", f"connmand {options} ".replace(" ", "\0"))
     write("etc/connman/main.conf", config)
     assert _edit_all(tmp_path) == services
+
+
+def test_dhcpcd_on_the_uplink_does_not_count_while_another_program_listens_on_our_device(write):
+    write("proc/7/comm", "dhcpcd\n")
+    write("run/dhcpcd/pid", "7\n")
+    write("etc/dhcpcd.conf", "duid")
+    write("proc/7/net/packet", "0 3 3 0003 2 1 0 0 900\n0 3 3 0003 5 1 0 0 901\n")
+    assert not list(list_dhcp_clients())
 
 
 def test_stale_pid_files_and_programs_in_containers_do_not_count(write):
