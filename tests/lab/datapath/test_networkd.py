@@ -27,6 +27,7 @@ def manages(host: LabHost, device: str) -> bool:
 
 
 @pytest.mark.night
+@pytest.mark.plain_hosts  # networkd deletes the routes that it has not added
 def test_networkd_leaves_our_interfaces_alone(host: LabHost) -> None:
     host.run(_START)
     try:
