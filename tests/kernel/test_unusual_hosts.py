@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import shutil
 import socket
@@ -12,7 +13,8 @@ from pathlib import Path
 import pytest
 
 from tests.kernel.firewall_setup import BACKENDS
-from weave_cli.host.changes import take_snapshot
+from weave_cli.cli.doctor.checks.gateway import _check_own_address
+from weave_cli.host.changes import open_firewall_events, take_snapshot, wait_for_change
 from weave_cli.host.firewall import iptables
 from weave_cli.host.firewall.facts import FirewallFacts, IsolatedExposure
 from weave_cli.host.firewall.probes import Path as PacketPath
@@ -81,6 +83,31 @@ def test_names_and_comments_may_contain_any_byte(backend: str) -> None:
     call_in_new_namespace(check)
 
 
+def test_a_new_internal_network_of_docker_29_wakes_the_router() -> None:
+    def check() -> None:
+        _run("iptables-nft -N DOCKER-INTERNAL")
+        with open_firewall_events() as events:
+            _run("iptables-nft -A DOCKER-INTERNAL ! -s 172.20.0.0/16 -o br-shop -j DROP")
+            asyncio.run(asyncio.wait_for(wait_for_change(events, lambda: None), 10))
+        assert iptables.find_docker_bridges(iptables.list_rules("iptables-nft"), ["br-shop"]) == ("br-shop",)
+
+    call_in_new_namespace(check)
+
+
+@pytest.mark.parametrize("has_ipv6", [False, True])
+def test_the_gateway_bridge_needs_an_address_in_each_enabled_subnet(has_ipv6: bool) -> None:
+    def check() -> None:
+        pools = [{"Subnet": "172.30.0.0/16"}, {"Subnet": "fd00:5::/64"}]
+        network = {"EnableIPv6": has_ipv6, "IPAM": {"Config": pools}}
+        _run("ip link add docker_gwbridge type bridge")
+        (finding,) = _check_own_address(network)
+        assert ("fd00:5::1/64" in finding.fix) == has_ipv6
+        _run(finding.fix)
+        assert not list(_check_own_address(network))
+
+    call_in_new_namespace(check)
+
+
 def test_only_dockers_bridges_count_as_containers() -> None:
     def check() -> None:
         facts = FirewallFacts(dns_listen_address=_DNS)
@@ -89,6 +116,11 @@ def test_only_dockers_bridges_count_as_containers() -> None:
         assert _is_open("br-shop", 53), "with --iptables=false, it may be Docker's"
         _run("""
             for chain in DOCKER DOCKER-BRIDGE DOCKER-USER-WAN; do iptables -N $chain; done
+            ip link add docker_gwbridge type bridge; iptables -A DOCKER-BRIDGE -o docker_gwbridge -j DOCKER
+        """)
+        iptables.ensure_rules(facts)
+        assert _is_open("br-shop", 53), "after a flush, only newer networks have rules"
+        _run("""
             for name in docker0 br-shop; do iptables -A DOCKER-BRIDGE -o $name -j DOCKER; done
             iptables -A DOCKER-USER-WAN -i eth0 -p tcp --dport 5432 -j DROP
         """)

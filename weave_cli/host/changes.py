@@ -29,13 +29,14 @@ _TABLES: Final = Path("/proc/thread-self/net")
 _ATTRIBUTES: Final = ("flags", "mtu", "address")
 _RTNLGRP_IPV4_RULE: Final = 8
 #: Chain names in the kernel's messages, where a zero byte precedes and follows each name. Docker has
-#: per-network rules in one of the last three, depending on its version and `firewall-backend`.
+#: per-network rules in one of the last four, depending on its version and `firewall-backend`.
 _CHAINS: Final = (
     b"\0FORWARD\0",
     b"\0INPUT\0",
     b"\0WEAVE",
     b"\0DOCKER-ISOLATION-STAGE-1\0",
     b"\0DOCKER-BRIDGE\0",
+    b"\0DOCKER-INTERNAL\0",
     f"\0{DOCKER_BRIDGE_CHAIN}".encode(),
 )
 

@@ -35,8 +35,8 @@ class _Bridges:
         self.bridge_pattern: list[str] = [_choose_pattern(name) for name in self.bridge]
         self.outer_bridge: list[str] = [name for name in defaults if name != BRIDGE]  # Docker's, not ours
         self.user_bridge: list[str] = [name for name in facts.docker_bridges if name not in defaults]
-        # With `--iptables=false`, no rules show which bridges are Docker's.
-        knows_bridges = any(name in facts.docker_bridges for name in defaults)
+        # After a flush, or with `--iptables=false`, Docker's bridges lack the rules that identify them.
+        knows_bridges = facts.docker_bridge in facts.docker_bridges
         self.foreign_bridge: list[str] = list(facts.foreign_bridges) if knows_bridges else []
         self.dns_client_bridge: list[str] = [*defaults, "br-+", BRIDGE]  # for `dockerd --bridge=weave` too
         others = [name for name in self.bridge if name != BRIDGE]

@@ -31,7 +31,7 @@ from weave_cli.lifecycle.operations.gateway_bridge import (
     needs_ipv6,
     read_host_settings,
 )
-from weave_cli.net.addresses import parse_any_cidr
+from weave_cli.net.addresses import Cidr6, parse_any_cidr
 
 
 def check_gateway(context: CheckContext) -> Iterator[Finding]:
@@ -73,7 +73,8 @@ def _check_own_address(bridge: Facts) -> Iterator[Finding]:
     commands = [] if link.is_up else [f"ip link set {link.name} up"]
     for pool in (bridge.get("IPAM") or {}).get("Config") or ():
         subnet = parse_any_cidr(pool["Subnet"]).subnet
-        if all(cidr.subnet != subnet for cidr in present):
+        is_enabled = bridge.get("EnableIPv6") or not isinstance(subnet, Cidr6)
+        if is_enabled and all(cidr.subnet != subnet for cidr in present):
             gateway = (pool.get("Gateway") or str(ip_network(str(subnet))[1])).partition("/")[0]
             commands.append(f"ip address add {gateway}/{subnet.prefix_len} dev {link.name}")
     if commands:
