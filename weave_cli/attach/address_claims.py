@@ -20,6 +20,8 @@ from weave_cli.base.settings import Settings
 from weave_cli.deploy.router_call import explain_unreachable, explaining_unreachable, is_router_down
 from weave_cli.engine import lookup
 from weave_cli.engine.facts import CONTAINER_ID
+from weave_cli.host.devices.bridge_addresses import list_addresses_or_warn
+from weave_cli.host.devices.guest import read_guest
 from weave_cli.net.addresses import AddressSpec, Cidr, Fixed, FromSubnet, check_assignable, list_unused
 from weave_cli.net.ipv6 import derive_address6
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
@@ -200,9 +202,26 @@ def claim_from_dead_container(api: RouterClient, owner: str, cidr: Cidr, setting
     except RequestRefusedError as error:
         if not _is_held_by_dead_container(error, settings):
             raise
+        _check_not_shared(cidr, owner, settings)
         with suppress(RouterError):  # the plugin may have released it already
             api.release(error.owner, cidr.address)
         api.claim(owner, cidr, check_alive=True)
+
+
+def _check_not_shared(cidr: Cidr, claimant: str, settings: Settings) -> None:
+    """Raise RouterError if a container has the address because it shared the dead owner's namespace."""
+    if all(entry.cidr.address != cidr.address for entry in list_addresses_or_warn()):
+        return
+    users = {}
+    for container in lookup.list_running(settings):
+        with suppress(ProcessLookupError):
+            if any(used.address == cidr.address for used in read_guest(container.pid) or ()):
+                users[container.id] = container.name
+    if users and claimant not in users:
+        raise RouterError(
+            f"address {cidr} is in use by container {min(users.values())}",
+            hint="It shared the network of the address's previous owner. Stop it, or choose another address.",
+        )
 
 
 def _is_held_by_dead_container(error: RequestRefusedError, settings: Settings) -> bool:

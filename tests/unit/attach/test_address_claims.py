@@ -10,12 +10,20 @@ from tests.fakes.router_http import serving
 from weave_cli.attach.address_claims import claim_from_dead_container
 from weave_cli.base.errors import RouterError
 from weave_cli.base.settings import read_settings
+from weave_cli.host.devices.bridge_addresses import BridgeAddress
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 from weave_cli.router_api.sync import RouterClient
 
 _OUTSIDE = "Unable to claim: address 10.2.1.1/24 already in use by {}"
 _INSIDE = "Unable to claim: address 10.2.1.1/24 is already owned by {}"
+
+
+@pytest.fixture(autouse=True)
+def _lingering_interface(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Closing sockets keep a dead container's interface for a while, which must not prevent a takeover."""
+    lingering = BridgeAddress(parse_cidr("10.2.1.1/24"), "weave", "vethwepl7")
+    monkeypatch.setattr("weave_cli.attach.address_claims.list_addresses_or_warn", lambda: [lingering])
 
 
 def claim_methods(error_text: str, holder: str) -> list[str]:

@@ -66,7 +66,7 @@ class Usage:
     """The router's records, by owner."""
     existing: Collection[str] = ()
     running: Collection[str] = ()
-    """The IDs of containers that run, or that Docker is about to restart."""
+    """The IDs of containers that run, that Docker is about to restart, or whose interface remains."""
     on_interfaces: Mapping[Key, Cidr] = field(default_factory=dict)
     """The addresses that containers have."""
     known_to_docker: Collection[int] = ()

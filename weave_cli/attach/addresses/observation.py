@@ -63,16 +63,17 @@ def read_usage(
     keys: those of the table, which still identify the addresses of busy containers.
     """
     rows = _list_rows(client, () if read.is_full else read.changed)
+    trusted = {} if read.is_resync else owned
+    on_interfaces = _read_attached(client, keys, trusted) if read.is_full else {}
+    running = {row["Id"] for row in rows if row.get("State") in RUNNING_STATES}
     usage = Usage(
         owned=owned,
         existing={row["Id"] for row in rows},
-        running={row["Id"] for row in rows if row.get("State") in RUNNING_STATES},
+        running=running | _list_owners_with_interface(owned, identified=on_interfaces),
+        on_interfaces=on_interfaces,
     )
-    if not read.is_full:
+    if not (read.is_full and drivers):
         return usage
-    on_interfaces = _read_attached(client, keys, trusted={} if read.is_resync else owned)
-    if not drivers:
-        return replace(usage, on_interfaces=on_interfaces)
     networks = list_networks_using(client, drivers)
     allocated = _RouterNetworks(networks, drivers)
     for row in filter(_is_running, rows):
@@ -94,6 +95,16 @@ def read_usage(
 def is_container_running(client: Docker, container: str) -> bool:
     """Whether a container runs, or Docker is about to restart it."""
     return any(row.get("State") in RUNNING_STATES for row in _list_rows(client, [container]))
+
+
+def _list_owners_with_interface(owned: Mapping[str, Sequence[Cidr]], identified: Collection[Key]) -> set[str]:
+    """Return the owners of the addresses on attached interfaces whose container has not been identified.
+
+    Such an interface outlives its container while another one shares the network namespace.
+    """
+    ports = (entry for entry in list_addresses_or_warn() if entry.port.startswith(HOST_LINK_PREFIX))
+    addresses = {entry.cidr.address for entry in ports} - {key.address for key in identified}
+    return {owner for owner, cidrs in owned.items() if any(cidr.address in addresses for cidr in cidrs)}
 
 
 def _read_attached(
