@@ -49,6 +49,25 @@ async def test_container_that_survives_its_stop_signal_returns(monkeypatch):
         await until(lambda: host.router.records[web.id].health is Health.NONE)
 
 
+async def test_record_returns_if_its_removal_arrives_after_the_restart(monkeypatch):
+    async with running_registrar() as host:
+        web, record = await start(host)
+        await host.wait_for_queue()
+        interface = record.endpoints[0].interface
+        remove = host.client.remove_container
+
+        async def remove_after_restart(container_id):
+            host.absent_links.remove(interface)
+            await remove(container_id)
+
+        monkeypatch.setattr(host.client, "remove_container", remove_after_restart)
+        host.absent_links.add(interface)  # it exits just after the inspection that follows its signal
+        host.registrar.on_event(ContainerEvent("kill", web.id, signal=9))
+        await until(lambda: interface not in host.absent_links)
+        await host.wait_for_queue()
+        assert host.router.records.get(web.id) == record
+
+
 def test_earlier_releases_read_stopping_as_unhealthy():
     record = make_record("web", health=Health.STOPPING)
     assert format_record(record)["Health"] == "unhealthy"
