@@ -105,6 +105,8 @@ SWARM_DRIVER: Final = "weave:swarm"
 PLUGIN_DRIVERS: Final = (MESH_DRIVER, GLOBAL_DRIVER)
 ALL_DRIVERS: Final = (*PLUGIN_DRIVERS, SWARM_DRIVER)
 MESH_NETWORK: Final = "weave"
+#: The plugin's task that creates that network.
+NETWORK_TASK: Final = "default network"
 #: Our own addition to Docker's plugin protocol, used by `weave status`.
 LEAKS_CALL: Final = "Weave.Leaks"
 PLUGIN_SOCKET_DIRECTORY: Final = "/run/docker/plugins"

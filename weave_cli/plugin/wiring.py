@@ -16,7 +16,14 @@ from weave_cli.attach.host_dns import keep_resolved_current
 from weave_cli.attach.registrar.router_monitor import RouterMonitor, StartupGrace
 from weave_cli.base.errors import DockerError, UsageError, describe_error
 from weave_cli.base.host_files import HOST_FILES
-from weave_cli.base.names import GLOBAL_DRIVER, HOST_PROC_MOUNT, LEAKS_CALL, MESH_DRIVER, SWARM_DRIVER
+from weave_cli.base.names import (
+    GLOBAL_DRIVER,
+    HOST_PROC_MOUNT,
+    LEAKS_CALL,
+    MESH_DRIVER,
+    NETWORK_TASK,
+    SWARM_DRIVER,
+)
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.plugin_options import PluginOptions
 from weave_cli.daemon.supervision import supervise
@@ -221,7 +228,7 @@ class Plugin:
         if HOST_FILES.is_dir():  # done here on behalf of the router's container
             tasks |= {"resolv.conf": keep_copies_current, "iptables lock": keep_lock_shared}
         if options.mesh_socket and options.mesh_network_name:
-            tasks["default network"] = self._default.run
+            tasks[NETWORK_TASK] = self._default.run
         return tasks
 
     def _resync(self) -> None:

@@ -12,10 +12,10 @@ from typing import Final
 from weave_cli.base.clock import read_steady
 from weave_cli.base.directories import make_directory
 from weave_cli.base.error_codes import Code, NoticeCode
-from weave_cli.base.errors import DockerError, HostError, WeaveError
+from weave_cli.base.errors import DockerError, HostError, RouterError, WeaveError
 from weave_cli.base.host_files import on_host, real_host_path
 from weave_cli.base.host_port import host_of
-from weave_cli.base.names import OPTIONS_LABEL, PLUGIN_STATE
+from weave_cli.base.names import NETWORK_TASK, OPTIONS_LABEL, PLUGIN_STATE
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.exit_record import find_exit_record
@@ -40,6 +40,7 @@ from weave_cli.router_api.sync import RouterClient
 
 _POLL_S: Final = 0.1
 _POLLS_PER_CHECK: Final = 5  # querying Docker or systemd costs more than probing the daemon
+_POLLS_PER_REPORT: Final = 20  # the report of a large mesh costs still more
 _LOG_LINES: Final = 10
 #: Files that differ between cloned machines.
 _IDENTITY_FILES: Final = (
@@ -93,6 +94,8 @@ class Supervisor(ABC):
                 self._check_starting(name, read_steady() - started, is_new=is_new)
             self._host.sleep(_POLL_S)
             polls += 1
+            if is_new and daemon.network and polls % _POLLS_PER_REPORT == 0:
+                _check_network_task(daemon)
 
 
 class Containers(Supervisor):
@@ -232,6 +235,18 @@ def _make_ready_check(client: Docker, host: Host, daemon: Daemon) -> Callable[[]
     if network and api.is_ready() and api.has_allocator():
         return lambda: host.is_plugin_listening() and bool(networks.list_named(client, network))
     return host.is_plugin_listening
+
+
+def _check_network_task(plugin: Daemon) -> None:
+    """Raise DockerError if the plugin has told the router that Docker keeps refusing its network."""
+    with suppress(RouterError):
+        for entry in RouterClient(plugin.http_address).read_report().get("FailingTasks", ()):
+            if entry["Task"] == NETWORK_TASK:
+                raise DockerError(
+                    f"the plugin cannot start: {entry['Error'].removeprefix('QueryError: ')}",
+                    hint="Make Docker accept that network, or do without it: --mesh-network-name=''",
+                    code=Code.START_FAILED,
+                )
 
 
 def _explain_failure(
