@@ -87,6 +87,7 @@ LIBRARIES: Mapping[str, tuple[str, ...]] = {
         "weave_cli.router.store.database",
         "weave_cli.plugin",
         "weave_cli.daemon.sqlite_wal",
+        "weave_cli.deploy.state_files",
         "weave_cli.router_api.discovery_settings",
     ),
 }
