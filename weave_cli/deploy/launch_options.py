@@ -11,6 +11,7 @@ from weave_cli.base.settings import Settings
 from weave_cli.deploy import flags
 from weave_cli.deploy.flags import DECLARED, DECLARED_OPTIONS, Flag
 from weave_cli.net.ipam_init import choose_ipam_init
+from weave_cli.net.proxy_listeners import parse_listen_address
 
 if TYPE_CHECKING:
     from weave_cli.net.join_token import Token
@@ -172,9 +173,9 @@ def make_proxy(options: LaunchOptions, settings: Settings) -> Daemon:
     proxy = make_daemon("proxy", options, settings)
     arguments = (*(f"-H={address}" for address in options.listen), *proxy.arguments)
     files = {"tlscert": options.tlscert, "tlskey": options.tlskey, "tlscacert": options.tlscacert}
-    return replace(
-        proxy, arguments=arguments, certificates={key: path for key, path in files.items() if path}
-    )
+    has_port = any(parse_listen_address(address).path is None for address in options.listen)
+    certificates = {key: path for key, path in files.items() if path and has_port}
+    return replace(proxy, arguments=arguments, certificates=certificates)
 
 
 def container_name(component: Component, settings: Settings) -> str:

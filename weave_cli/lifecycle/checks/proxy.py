@@ -41,7 +41,9 @@ def resolve_proxy(client: Docker, values: Values, settings: Settings, reporter: 
     """
     options, settings = expand_values(values, settings)
     listeners = _choose_listeners(client, options, settings, reporter)
-    files = choose_tls(options, settings) if any(listener.path is None for listener in listeners) else {}
+    if all(listener.path for listener in listeners):  # the certificates stay, to protect a later port
+        return {**values, "-H": [*map(str, listeners)]}
+    files = choose_tls(options, settings)
     return {
         **{name: value for name, value in values.items() if name[2:] not in CERTIFICATE_FILES},
         **{f"--{option}": path for option, path in files.items()},
