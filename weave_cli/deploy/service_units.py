@@ -254,7 +254,8 @@ def is_our_unit(unit: str) -> bool:
 def read_command(unit: str) -> tuple[str, ...]:
     """Return the command in a unit that weave wrote, or an empty tuple."""
     prefix = "ExecStart="
-    line = next((line for line in unit.splitlines() if line.startswith(prefix)), prefix)
+    lines = unit.replace("\\\n", " ").splitlines()  # an edit may have wrapped the long line
+    line = next((line for line in lines if line.startswith(prefix)), prefix)
     return tuple(
         argument.replace("%%", "%").replace("$$", "$") for argument in shlex.split(line.removeprefix(prefix))
     )
