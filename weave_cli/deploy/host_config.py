@@ -6,6 +6,7 @@ docs/reference/configuration.md#format describes the format.
 
 from __future__ import annotations
 
+import errno
 import json
 import shutil
 from collections.abc import Mapping
@@ -209,6 +210,8 @@ def remove_config() -> None:
         with suppress(FileNotFoundError):
             shutil.rmtree(config_path())
     except OSError as error:
+        if error.errno == errno.EBUSY and not any(config_path().iterdir()):
+            return  # a mount point can only be emptied
         raise StoreError(
             f"cannot remove {CONFIG_DIRECTORY}: {error.strerror or error}",
             hint="Remove it manually: it may contain the mesh's password.",

@@ -164,15 +164,10 @@ def ensure_volume(client: Docker, name: str) -> str:
     return str(volume["Mountpoint"])
 
 
-def remove_volume(client: Docker, name: str) -> None:
-    with docker_errors(f"remove volume {name}"), suppress(NotFound):
-        client.api.remove_volume(name, force=True)
-
-
 def remove_unused_volume(client: Docker, name: str) -> None:
     """Remove a volume unless containers use it."""
     with docker_errors(f"remove volume {name}"), suppress(NotFound), ignoring_error(status=_CONFLICT):
-        client.api.remove_volume(name)
+        client.api.remove_volume(name, force=True)
 
 
 def has_volume(client: Docker, name: str) -> bool:

@@ -7,8 +7,9 @@ kept next to the stored configuration. It is deleted before either starts, and i
 from __future__ import annotations
 
 import shutil
+import sqlite3
 from collections.abc import Collection, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
@@ -63,6 +64,15 @@ def _is_from_another_mesh() -> bool:
 
 def has_state(directory: Path | None) -> bool:
     return directory is not None and directory.is_dir() and any(_list_state(directory))
+
+
+def read_targets(directory: Path | None) -> tuple[str, ...]:
+    """Return the targets in the database of a stopped router; none if it is missing or damaged."""
+    if directory and (database := directory / "weave.db") in _list_state(directory):
+        with suppress(sqlite3.Error), closing(sqlite3.connect(database)) as connection:
+            rows = connection.execute("SELECT peer FROM target ORDER BY position")
+            return tuple(str(peer) for (peer,) in rows)
+    return ()
 
 
 def save_state(client: Docker, settings: Settings, reporter: Reporter) -> None:
@@ -132,10 +142,10 @@ def remove_state_volume(client: Docker, settings: Settings) -> None:
 
 
 def erase_volume(client: Docker, settings: Settings) -> None:
-    """Remove the state volume, or only weave's files if it is the user's."""
+    """Remove the state volume, or only weave's files if it is the user's, or if a container mounts it."""
     if volumes.is_ours(client, settings.state_volume):
-        own_containers.remove_volume(client, settings.state_volume)
-    elif directory := find_used_volume(client, settings):
+        own_containers.remove_unused_volume(client, settings.state_volume)
+    if directory := find_used_volume(client, settings):
         for path in volumes.list_our_entries(directory):
             if path.is_symlink() or not path.is_dir():
                 path.unlink()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
@@ -27,6 +26,7 @@ from weave_cli.deploy.state_files import (
     erase_volume,
     find_state_directory,
     find_used_volume,
+    read_targets,
     save_state,
     using_state,
 )
@@ -161,7 +161,13 @@ def remove_helpers(session: Session) -> None:
 
 
 def remove_data(session: Session) -> None:
+    volume = session.settings.state_volume
+    was_ours = volumes.is_ours(session.client, volume)
     erase_volume(session.client, session.settings)
+    if was_ours and own_containers.has_volume(session.client, volume):
+        session.reporter.notice(
+            f"The volume {volume} stays without weave's data, because a container uses it."
+        )
     remove_config()
     remove_discovery_directory()
     remove_outdated_images(session.client)
@@ -180,10 +186,13 @@ def _list_data(session: Session) -> Iterator[PlannedAction]:
 def store_peers(session: Session) -> None:
     """Store the router's targets, or else its neighbours, so that it does not start a mesh of its own."""
     config = load_config(session.client, session.settings)
-    with suppress(RouterError):
+    try:
         router = RouterClient(config.router_settings(session.settings).http_address).read_report()["Router"]
         neighbours = [host_of(entry["Address"]) for entry in router["Connections"] if find_peer(entry)]
-        write_config(replace(config, peers=tuple(router["Targets"] or neighbours)))
+        peers = tuple(router["Targets"] or neighbours)
+    except RouterError:
+        peers = read_targets(find_state_directory(session.client, session.settings)) or config.peers
+    write_config(replace(config, peers=peers))
 
 
 def clear_addresses(session: Session) -> None:
