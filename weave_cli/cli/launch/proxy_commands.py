@@ -9,6 +9,7 @@ import click
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import RouterError, UsageError, WeaveError
 from weave_cli.base.escaping import quote_word
+from weave_cli.base.names import PROXY_SOCKET
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.framework.command import command
 from weave_cli.cli.framework.location import Needs, runs_remotely
@@ -41,7 +42,7 @@ def env(*, restore: bool) -> None:
         output.emit("Environment", {"variables": {}})
         return
     variables = {"DOCKER_HOST": address}
-    if settings.client_host != address:
+    if settings.client_host not in (address, f"unix://{PROXY_SOCKET}"):  # the proxy may have moved from there
         variables["ORIG_DOCKER_HOST"] = settings.client_host
     text = " ".join(f"{name}={quote_word(value)}" for name, value in variables.items())
     output.emit("Environment", {"variables": variables}, text=f"export {text}\n")
