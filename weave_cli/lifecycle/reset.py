@@ -78,7 +78,7 @@ def plan_reset(
     leave = Step(handover.leave).showing(handover.list_actions(session))
     if not routers:
         _check_router_name(client, settings)
-    if not force:
+    if not force and (settings.wants_plugin or _is_plugin_running(client)):
         _check_unused(session, keep_config=keep_config, hands_over=is_running and not keep_config)
     if not settings.wants_plugin and not keep_config:
         _check_no_plugin(client)
@@ -230,6 +230,11 @@ def _check_unused(session: Session, *, keep_config: bool, hands_over: bool) -> N
             hint=hint,
             code=Code.CONTAINERS_ATTACHED,
         )
+
+
+def _is_plugin_running(client: Docker) -> bool:
+    plugin = services.find_service(PLUGIN_CONTAINER) or lookup.find_our_container(client, PLUGIN_CONTAINER)
+    return plugin is not None and plugin.is_running
 
 
 def _check_no_plugin(client: Docker) -> None:

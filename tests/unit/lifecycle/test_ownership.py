@@ -189,6 +189,7 @@ def test_reset_without_the_plugin_refuses_first(machine, force, message):
 def test_reset_works_on_a_host_without_a_plugin(machine):
     machine.variables["WEAVE_NO_PLUGIN"] = "1"
     machine.launch()
+    machine.engine.add_network("shop", "weave", {"abc": "web"})
     reset(machine)
     assert not machine.engine.containers
 
