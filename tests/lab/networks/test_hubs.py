@@ -37,6 +37,7 @@ _FLUSH = (
 
 
 @covers("devices.filters", "devices.detached")
+@pytest.mark.plain_hosts
 @pytest.mark.guarantees("an ordinary container exchanges frames only with hubs")
 def test_ordinary_containers_reach_only_hubs(spare_pair: TwoHosts) -> None:
     one, two = spare_pair
