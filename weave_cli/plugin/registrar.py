@@ -27,7 +27,7 @@ from weave_cli.engine.inspections import BUSY_AFTER_S
 from weave_cli.engine.lookup import list_network_rows
 from weave_cli.host.devices.container_links import read_peer_addresses
 from weave_cli.host.devices.veth import is_link_present
-from weave_cli.net.addresses import Cidr, Cidr6, is_address6, parse_any_address, parse_any_cidr
+from weave_cli.net.addresses import Cidr, Cidr6, is_address6, list_unused, parse_any_address, parse_any_cidr
 from weave_cli.net.ipv6 import list_derived_addresses
 from weave_cli.net.networks import is_host_only, list_uncoordinated_subnets
 from weave_cli.plugin.compose_services import list_services
@@ -164,7 +164,11 @@ class PluginRegistrar(Registrar):
                 names |= make_endpoint_names(container, endpoint, self._networks, domain)
         if is_link_present(attached := f"{HOST_LINK_PREFIX}{container.pid}"):  # from `weave attach`
             owned = (await self._read_owned()).get(container.id, ())
-            for cidr in (*owned, *list_derived_addresses(read_peer_addresses(attached), owned)):
+            if on_interface := read_peer_addresses(attached):  # old kernels do not list them
+                # `weave detach` releases an address only after it has removed its names.
+                detached = list_unused(owned, on_interface)
+                owned = [cidr for cidr in owned if cidr not in detached]
+            for cidr in (*owned, *list_derived_addresses(on_interface, owned)):
                 names |= make_names(container, cidr.address, domain)
         return names
 

@@ -126,6 +126,16 @@ async def test_attached_container_keeps_names_after_router_restart() -> None:
         assert len(host.router.names) == 2
 
 
+async def test_comparison_during_a_detach_does_not_restore_the_name(monkeypatch) -> None:
+    detached, kept = parse_cidr("10.2.1.1/24"), parse_cidr("10.32.0.9/12")
+    monkeypatch.setattr("weave_cli.plugin.registrar.read_peer_addresses", lambda _: [kept])
+    async with running_registrar() as host:
+        container = host.engine.add("a", hostname="a", domainname="weave.local", pid=7)
+        host.router.owned[container.id] = [detached, kept]
+        host.registrar.resync()
+        await host.wait_for_names(container, "a.weave.local.=10.32.0.9")
+
+
 async def test_connection_that_is_rolled_back_after_a_restart_of_the_plugin_loses_its_name(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
