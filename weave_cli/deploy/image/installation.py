@@ -72,8 +72,8 @@ def find_interpreter() -> Path:
     if not path.is_file():
         raise HostError(
             f"cannot build the image: the Python interpreter {path} no longer exists",
-            hint="Install weave again, in a new virtual environment. With pipx:\n"
-            "sudo PIPX_HOME=/opt/pipx PIPX_BIN_DIR=/usr/local/bin pipx reinstall weave-cli",
+            hint="Install weave again, in a new virtual environment. "
+            "The steps are in docs/guides/upgrades.md, under 'Upgrading the operating system'.",
             code=Code.IMAGE,
         )
     return path
