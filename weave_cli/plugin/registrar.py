@@ -94,7 +94,7 @@ class PluginRegistrar(Registrar):
         """
         self._gap_ends_at = asyncio.get_running_loop().time() + _SUBSCRIPTION_GAP_S
         self.resync()
-        self._schedule(_ROLLBACK_S, self._compare_all)
+        self._queue.put_later(_ROLLBACK_S, self._compare_all)
 
     async def _compare_all(self) -> None:
         await super()._compare_all()
@@ -104,21 +104,21 @@ class PluginRegistrar(Registrar):
     async def _publish_services(self) -> None:
         self._are_services_due = False
         if (
-            self._domain is not None
+            self._monitor.domain is not None
             and (services := await self._docker.call(list_services)) != self._services
         ):
-            with self._logging_failure("publish the Compose services"):
+            with self._monitor.logging_failure("publish the Compose services"):
                 await self._router.send(put_compose_services(services))
                 self._services = services
 
     async def _handle(self, event: Event) -> None:
         if event.action in ("create", "destroy", "connect", "disconnect") and not self._are_services_due:
             self._are_services_due = True
-            self._schedule(_SERVICES_DELAY_S, self._publish_services)
+            self._queue.put_later(_SERVICES_DELAY_S, self._publish_services)
         if not isinstance(event, NetworkEvent):
             if event.action == "destroy" and event.is_replica:
                 # Another project's service succeeds this one only if the routers learn of the removal first.
-                self._schedule(0, self._publish_services)
+                self._queue.put_later(0, self._publish_services)
             if event.action == "start" and asyncio.get_running_loop().time() < self._gap_ends_at:
                 self._starting.add(event.container_id)
             await super()._handle(event)
@@ -130,7 +130,7 @@ class PluginRegistrar(Registrar):
                 self._networks = await self._docker.call(list_scopes, self._drivers)
         elif event.action == "disconnect" and event.container_id in self._names:
             self._update(event.container_id)
-            self._schedule(BUSY_AFTER_S, partial(self._resync_if_busy, event.container_id))
+            self._queue.put_later(BUSY_AFTER_S, partial(self._resync_if_busy, event.container_id))
         elif event.action == "destroy":
             self._networks.pop(event.network_id, None)
 
@@ -175,7 +175,7 @@ class PluginRegistrar(Registrar):
     async def _read_owned(self) -> Mapping[str, Sequence[Cidr]]:
         if self._owned is None:
             self._owned = {}
-            with self._logging_failure("list the addresses of containers"):
+            with self._monitor.logging_failure("list the addresses of containers"):
                 self._owned = await self._router.list_owned()
         return self._owned
 

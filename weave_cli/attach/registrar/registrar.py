@@ -17,8 +17,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from abc import ABC, abstractmethod
-from collections.abc import Collection, Iterator, Mapping, Set
-from contextlib import contextmanager, suppress
+from collections.abc import Collection, Mapping, Set
 from dataclasses import replace
 from functools import partial
 from typing import Final
@@ -26,11 +25,10 @@ from typing import Final
 from weave_cli.attach.records import read_network_owner
 from weave_cli.attach.registrar.dns_names import DnsName, read_registered
 from weave_cli.attach.registrar.last_known import add_names
-from weave_cli.attach.registrar.record_publisher import RecordPublisher
+from weave_cli.attach.registrar.record_tracker import RecordTracker
 from weave_cli.attach.registrar.router_monitor import RouterMonitor
-from weave_cli.attach.registrar.work_queue import Work, WorkQueue
+from weave_cli.attach.registrar.work_queue import WorkQueue
 from weave_cli.base.errors import DockerError, RouterError
-from weave_cli.daemon.tasks import Tasks
 from weave_cli.engine.async_client import AsyncDockerClient, Inspection
 from weave_cli.engine.errors import QueryError
 from weave_cli.engine.events import HEALTH_ACTIONS, ContainerEvent, Event
@@ -47,8 +45,6 @@ log = logging.getLogger(__name__)
 _UPDATE_DELAY_S: Final = 0.05
 #: After this time `docker run --rm` has removed the container.
 _REMOVAL_DELAY_S: Final = 0.5
-#: Events do not show a container's network mode, so each one that runs for this long is inspected.
-_SIDECAR_DELAY_S: Final = 0.5
 _RETRY_S: Final = 5.0
 
 
@@ -62,11 +58,9 @@ class Registrar(ABC):
         self._docker = docker
         self._router = router
         self._monitor = monitor
-        self._records = RecordPublisher(docker, router, self._refresh_record_later)
         self._queue = WorkQueue(docker)
-        self._signal_reports = Tasks("cannot report a stop signal")
-        #: Running containers that may be sidecars.
-        self._unclassified: set[str] = set()
+        self._record_tracker = RecordTracker(docker, router, monitor, self._queue)
+        self._records = self._record_tracker.publisher
         self._has_retry = self._has_resync = False
         #: Running containers that Docker could not inspect, and for which another attempt is pending.
         self._uninspected: set[str] = set()
@@ -107,17 +101,9 @@ class Registrar(ABC):
         self._names[container_id] = names
 
     def on_event(self, event: Event) -> None:
-        self._records.on_event(event)
+        self._record_tracker.on_event(event)
         if event.action not in HEALTH_ACTIONS:
             self._queue.invalidate(event.container_id)
-        if event.action == "kill" and self._domain is not None:
-            # Not in the queue, which may be waiting for a Docker that is shutting down.
-            self._signal_reports.start(self._report_signal(event.container_id))
-        elif event.action == "start":
-            self._unclassified.add(event.container_id)
-            self._schedule(_SIDECAR_DELAY_S, partial(self._classify, event.container_id))
-        elif event.action == "die":
-            self._unclassified.discard(event.container_id)
         if self._is_ours(event.container_id):
             self._queue.put_nowait(partial(self._handle, event))
         self._queue.put_nowait(partial(self._follow_record, event))
@@ -131,7 +117,8 @@ class Registrar(ABC):
     async def run(self) -> None:
         while True:
             work = await self._queue.get()
-            await self._signal_reports.wait()  # or one could restore a record that this work removes
+            # A pending report could restore a record that this work removes.
+            await self._record_tracker.signal_reports.wait()
             try:
                 await work()
             except DockerError as error:
@@ -141,21 +128,10 @@ class Registrar(ABC):
                 self._compare_later()
                 raise
 
-    @property
-    def _domain(self) -> str | None:
-        """The router's DNS domain.
-
-        None if weaveDNS is disabled or the router is down; a resync follows when it returns.
-        """
-        return None if self._monitor.contact is None else self._monitor.contact.domain
-
-    def _schedule(self, delay_s: float, work: Work) -> None:
-        asyncio.get_running_loop().call_later(delay_s, self._queue.put_nowait, work)
-
     def _compare_later(self) -> None:
         if not self._has_retry:
             self._has_retry = True
-            self._schedule(_RETRY_S, self._compare_all)
+            self._queue.put_later(_RETRY_S, self._compare_all)
 
     async def _handle(self, event: Event) -> None:
         if not isinstance(event, ContainerEvent):
@@ -177,7 +153,7 @@ class Registrar(ABC):
                 await self._withdraw(container_id)
             elif not has_died:
                 self._maybe_named.add(container_id)
-                self._schedule(_REMOVAL_DELAY_S, partial(self._withdraw_maybe_named, container_id))
+                self._queue.put_later(_REMOVAL_DELAY_S, partial(self._withdraw_maybe_named, container_id))
 
     def _update_later(self, container_id: str, delay_s: float) -> None:
         """Update a container's names after a delay, unless that was done or it has exited by then."""
@@ -187,7 +163,7 @@ class Registrar(ABC):
                 self._update(container_id)
 
         self._starting.add(container_id)
-        self._schedule(delay_s, update)
+        self._queue.put_later(delay_s, update)
 
     def _catch_up(self, container_id: str) -> None:
         """Update a container that a comparison could not inspect, and retry while it runs.
@@ -212,7 +188,7 @@ class Registrar(ABC):
 
     def _update(self, container_id: str, *, old_name: str = "") -> None:
         """Inspect one container, and then update its names."""
-        if old_name or self._domain is not None:
+        if old_name or self._monitor.domain is not None:
             self._queue.put_inspected(container_id, partial(self._update_names, old_name=old_name))
 
     async def _update_names(
@@ -223,10 +199,10 @@ class Registrar(ABC):
         container_id = container.id
         if old_name and self._monitor.contact is None:
             self._renamed.append((container_id, old_name))
-        if (domain := self._domain) is None:
+        if (domain := self._monitor.domain) is None:
             return
         self._starting.discard(container_id)
-        await self._put_record(container)
+        await self._record_tracker.put(container)
         wanted = await self._find_wanted(container, domain)
         present = self._names.get(container_id, frozenset())
         if old_name:  # `weave attach` may have registered it
@@ -238,57 +214,9 @@ class Registrar(ABC):
         for name in sorted(wanted if adds_all else wanted - present):
             await self._add(name)
 
-    async def _report_signal(self, container_id: str) -> None:
-        with self._logging_failure(f"update the record of {container_id[:12]}"):
-            await self._records.report_signal(container_id)
-
-    async def _classify(self, container_id: str) -> None:
-        if container_id in self._unclassified:
-            self._unclassified.remove(container_id)
-            if self._domain is not None and not self._records.is_published(container_id):
-                self._queue.put_inspected(container_id, self._put_sidecar)
-
-    async def _put_sidecar(self, inspection: Inspection) -> None:
-        with suppress(QueryError):  # it is damaged
-            if (container := inspection.result()) is not None:
-                self._records.remember(container)
-                if read_network_owner(container):
-                    await self._put_record(container)
-
     async def _follow_record(self, event: Event) -> None:
-        if self._domain is not None and self._affects_record(event):
-            self._refresh_record(event.container_id)
-
-    def _refresh_record(self, container_id: str) -> None:
-        """Inspect a container, and then update or remove its record."""
-
-        async def refresh(inspection: Inspection) -> None:
-            # Raises if Docker cannot inspect the container, which may still run and then needs its record.
-            if (container := inspection.result()) is not None:
-                await self._put_record(container)
-            elif self._records.is_published(container_id):
-                await self._remove_record(container_id)
-
-        self._queue.put_inspected(container_id, refresh)
-
-    async def _remove_record(self, container_id: str) -> None:
-        with self._logging_failure(f"remove the record of {container_id[:12]}"):
-            await self._records.remove(container_id)
-            # If it has just been restarted, the removed record may be a new one from another process.
-            self._refresh_record(container_id)
-
-    def _refresh_record_later(self, container_id: str, delay_s: float) -> None:
-        async def refresh() -> None:
-            if self._records.is_published(container_id):
-                self._refresh_record(container_id)
-
-        self._schedule(delay_s, refresh)
-
-    async def _put_record(self, container: RunningContainer) -> None:
-        with self._logging_failure(f"update the record of {container.id[:12]}"):
-            was_published = self._records.is_published(container.id)
-            if await self._records.update(container) is None and was_published:
-                self._refresh_record(container.id)  # it may have restarted, as in `_remove_record`
+        if self._monitor.domain is not None and self._affects_record(event):
+            self._record_tracker.refresh(event.container_id)
 
     async def _withdraw_maybe_named(self, container_id: str) -> None:
         if container_id in self._maybe_named:
@@ -301,7 +229,7 @@ class Registrar(ABC):
         del self._names[container_id]
         if self._monitor.contact is None:
             self._unreported.add(container_id)
-        elif self._domain is not None:
+        elif self._monitor.domain is not None:
             await self._remove_all(container_id)
 
     async def _compare_all(self) -> None:
@@ -310,7 +238,7 @@ class Registrar(ABC):
         The router is queried first; otherwise a container that starts in between would look dead.
         """
         self._has_retry = self._has_resync = False
-        if (domain := self._domain) is None:
+        if (domain := self._monitor.domain) is None:
             return
         unreported = self._unreported
         self._unreported = set()
@@ -331,7 +259,7 @@ class Registrar(ABC):
         running = {row["Id"]: read_listed(row) for row in await self._docker.call(list_container_rows)}
         wanted = await self._compare_running(running, published, domain)
         for container_id in sorted(set(published).difference(running)):
-            await self._remove_record(container_id)
+            await self._record_tracker.remove(container_id)
         await self._replace_all(present, wanted, stopped=named.difference(running))
 
     async def _compare_running(
@@ -353,16 +281,16 @@ class Registrar(ABC):
                 if key in self._names or key not in published:  # otherwise, another process knows it better
                     await self._keep(running[key], domain)
                 if key not in inspections:
-                    self._refresh_record(key)
+                    self._record_tracker.refresh(key)
             elif container := inspections[key].result():  # if it has just stopped, an event follows
-                await self._put_record(container)
+                await self._record_tracker.put(container)
                 if key in selected:
                     wanted[key] = await self._find_wanted(container, domain)
         return wanted
 
     async def _keep(self, listed: RunningContainer, domain: str) -> Set[DnsName]:
         """Put the record of a busy or damaged container from what is known, and return its names."""
-        with self._logging_failure(f"update the record of {listed.id[:12]}"):
+        with self._monitor.logging_failure(f"update the record of {listed.id[:12]}"):
             container = await self._records.complete(listed)
             if record := await self._records.update(container):
                 addresses = {address for endpoint in record.endpoints for address in endpoint.addresses}
@@ -392,7 +320,7 @@ class Registrar(ABC):
             await self._add(name)
 
     async def _add(self, name: DnsName) -> None:
-        with self._logging_failure(f"register {name.fqdn}"):
+        with self._monitor.logging_failure(f"register {name.fqdn}"):
             await self._router.add_name(
                 name.container,
                 name.address,
@@ -409,24 +337,15 @@ class Registrar(ABC):
 
         with_address: remove all names for the address, which may now be reassigned.
         """
-        with self._logging_failure(f"withdraw {name.fqdn}"):
+        with self._monitor.logging_failure(f"withdraw {name.fqdn}"):
             fqdn = None if with_address else name.fqdn
             await self._router.remove_names(name.container, name.address, fqdn=fqdn)
 
     async def _remove_all(self, container_id: str) -> None:
-        with self._logging_failure(f"withdraw the names of {container_id[:12]}"):
+        with self._monitor.logging_failure(f"withdraw the names of {container_id[:12]}"):
             try:
                 await self._router.remove_names(container_id)
                 await self._records.remove(container_id)
             except RouterUnreachableError:
                 self._unreported.add(container_id)
                 raise
-
-    @contextmanager
-    def _logging_failure(self, action: str) -> Iterator[None]:
-        try:
-            yield
-        except RouterError as error:
-            log.warning("cannot %s: %s", action, error)
-            if isinstance(error, RouterUnreachableError):
-                self._monitor.report_failure()

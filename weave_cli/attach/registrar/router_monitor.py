@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
 from typing import Final, TypeVar
 
 from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import RouterError
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.responses import RouterInstance
+from weave_cli.router_api.sync import RouterUnreachableError
 
 log = logging.getLogger(__name__)
 
@@ -35,12 +37,29 @@ class RouterMonitor:
         self.contact: RouterInstance | None = None
         """The router as last seen; None while it is down."""
 
+    @property
+    def domain(self) -> str | None:
+        """The router's DNS domain.
+
+        None if weaveDNS is disabled or the router is down; a resync follows when it returns.
+        """
+        return None if self.contact is None else self.contact.domain
+
     def add_listener(self, on_return: Callable[[], None]) -> None:
         self._listeners.append(on_return)
 
     def report_failure(self) -> None:
         """Record that a request to the router failed, so that its next response counts as a reconnection."""
         self.contact = None
+
+    @contextmanager
+    def logging_failure(self, action: str) -> Iterator[None]:
+        try:
+            yield
+        except RouterError as error:
+            log.warning("cannot %s: %s", action, error)
+            if isinstance(error, RouterUnreachableError):
+                self.report_failure()
 
     async def run(self) -> None:
         is_down = False

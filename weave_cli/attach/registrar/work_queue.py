@@ -18,6 +18,9 @@ class WorkQueue(asyncio.Queue[Work]):
         """The container of each piece of work that needs an inspection and has not run yet."""
         self._outdated: set[Work] = set()
 
+    def put_later(self, delay_s: float, work: Work) -> None:
+        asyncio.get_running_loop().call_later(delay_s, self.put_nowait, work)
+
     def put_inspected(self, container_id: str, work: Callable[[Inspection], Awaitable[None]]) -> None:
         """Inspect a container, and then queue the work with the finished inspection."""
         inspection = self._docker.inspect(container_id)
