@@ -85,6 +85,7 @@ def install(monkeypatch: pytest.MonkeyPatch, module: object, guests: FakeGuests 
         ("is_entrypoint_released", guests.is_released),
         ("is_in_our_namespace", guests.shares_ours),
         ("read_interfaces", guests.interfaces),
+        ("remove_former_guests", lambda *_: None),
         ("_ensure_bridge", lambda *_: None),
     ):
         if hasattr(module, name):

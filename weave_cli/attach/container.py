@@ -6,7 +6,6 @@ interrupts, the interface, addresses and names are rolled back.
 
 from __future__ import annotations
 
-import hashlib
 import os
 import signal
 from collections.abc import Iterator, Sequence
@@ -32,7 +31,6 @@ from weave_cli.base.errors import HostError, RouterError, UsageError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.interrupts import FINISHED, undone_by, uninterruptible
 from weave_cli.base.lock import host_lock, owner_lock
-from weave_cli.base.names import make_local_mac
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.deploy.own_containers import kill_container
@@ -43,10 +41,12 @@ from weave_cli.engine.facts import RunningContainer
 from weave_cli.host.devices.bridge import read_bridge
 from weave_cli.host.devices.guest import (
     attach_guest,
+    derive_mac,
     detach_guest,
     read_docker_guest_addresses,
     read_guest,
     release_entrypoint,
+    remove_former_guests,
     restore_guest,
 )
 from weave_cli.host.netlink.interfaces import find_interface_address
@@ -134,6 +134,7 @@ def _attach(
     with undone_by(undo):
         cidrs = run_procedure(attempt.obtain(specs), container.id, settings, reporter)
         if before is None and container.has_exited_before:
+            remove_former_guests(container.id, cidrs)  # first, so that no address is released while in use
             run_procedure(attempt.release_replaced(cidrs), container.id, settings, reporter)
         dual_stack = with_ipv6(api, cidrs)
         with host_lock(reporter) as has_waited, uninterruptible():
@@ -152,7 +153,7 @@ def _attach(
                 gateway = find_interface_address(settings.docker_bridge)
                 _rewrite_hosts(container, dual_stack, resolve_gateway(options.extra_hosts, gateway))
             with container_errors(container.pid, name):
-                mac = _derive_mac(container.id, cidrs[0])
+                mac = derive_mac(container.id, cidrs[0].address)
                 attach_guest(
                     container.pid, dual_stack, wants_multicast_route=options.wants_multicast_route, mac=mac
                 )
@@ -180,17 +181,6 @@ def _release_unused(
     except HostError:
         return  # they may be in use
     run_procedure(attempt.roll_back(on_interface or ()), attempt.container, settings, reporter)
-
-
-def _derive_mac(container_id: str, cidr: Cidr) -> str:
-    """A locally administered MAC address that is stable across restarts, so neighbor caches stay valid.
-
-    After a reboot, the container's announcement is sent before other hosts are connected. The IP address
-    alone would not be unique: it can move to another container while the interface stays. Nor would the ID,
-    which a copy of this host has as well.
-    """
-    digest = hashlib.sha256(f"weave attach {container_id} {cidr.address}".encode()).digest()
-    return make_local_mac(digest).hex(":")
 
 
 def find_present(

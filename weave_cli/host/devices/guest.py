@@ -6,22 +6,25 @@ Names and settings match Weave Net. Uses neither Docker nor the router.
 from __future__ import annotations
 
 import errno
+import hashlib
 import time
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from typing import Final
 
 from weave_cli.base.clock import read_steady
-from weave_cli.base.names import GUEST_LINK, GUEST_LINK_PREFIX, HOST_LINK_PREFIX, READY_SYSCTL
+from weave_cli.base.names import GUEST_LINK, GUEST_LINK_PREFIX, HOST_LINK_PREFIX, READY_SYSCTL, make_local_mac
 from weave_cli.host.devices.arp import announce
-from weave_cli.host.devices.bindings import record_bindings
+from weave_cli.host.devices.bindings import parse_alias, record_bindings
 from weave_cli.host.devices.port_guard import HAIRPIN
 from weave_cli.host.devices.veth import create_endpoint_veth
 from weave_cli.host.netlink.endpoint_requests import PortOption, ensure_device_route, move_link, set_port
 from weave_cli.host.netlink.links import (
     Link,
     add_address,
+    dump_links,
     find_link,
+    find_peer_link,
     get_link,
     kernel_errors,
     list_addresses,
@@ -60,6 +63,34 @@ def read_docker_guest_addresses(pid: int) -> tuple[Cidr, ...]:
         if interface.is_guest and interface.name != GUEST_LINK
         for cidr in interface.addresses
     )
+
+
+def derive_mac(container_id: str, address: int) -> str:
+    """A locally administered MAC address that is stable across restarts, so neighbor caches stay valid.
+
+    After a reboot, the container's announcement is sent before other hosts are connected. The IP address
+    alone would not be unique: it can move to another container while the interface stays. Nor would the ID,
+    which a copy of this host has as well.
+    """
+    digest = hashlib.sha256(f"weave attach {container_id} {address}".encode()).digest()
+    return make_local_mac(digest).hex(":")
+
+
+def remove_former_guests(container_id: str, cidrs: Sequence[Cidr]) -> None:
+    """Delete the interfaces of a container's earlier runs, before it gets a new one with these addresses.
+
+    A `--net=container:` sidecar keeps them alive. Their derived MAC address proves whose they are. Raises
+    HostError.
+    """
+    with kernel_errors("list network devices"):
+        ports = [link for link in dump_links() if link.name.startswith(HOST_LINK_PREFIX)]
+    for port in ports:
+        mac, addresses = parse_alias(port.alias)
+        if not mac and (guest := find_peer_link(port)):  # releases before 0.9.0 set no alias
+            mac = guest.mac
+        addresses += (cidr.address for cidr in cidrs)
+        if any(mac == derive_mac(container_id, address) for address in addresses):
+            remove_link(port.name)
 
 
 def attach_guest(
