@@ -57,6 +57,8 @@ class Failover:
                 connection.set_fallback_code(FallbackCode.BLACK_HOLE)
                 self._sleeve.drive(connection.id, SleeveConnection.verify)
                 self._apply(connection, switch.found_black_hole(overlay, reason))
+            case Held(reason=reason) if overlay == SLEEVE:
+                self._apply(connection, switch.held(SLEEVE, reason))
             case Held(reason=reason):
                 connection.set_fallback_code(FallbackCode.NO_HEARTBEATS)
                 self._sleeve.drive(connection.id, SleeveConnection.check_for_silence)

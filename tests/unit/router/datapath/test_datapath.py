@@ -332,3 +332,25 @@ async def test_three_silent_paths_switch_all_to_the_shortest_interval(
         paths._handle_event(number, Held("no heartbeats"))
     await until(lambda: set(wanted.values()) == {5})
     paths.close()
+
+
+async def test_held_sleeve_suspends_only_relaying_until_vxlan_is_held_too(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async with bare_datapath() as datapath:
+        connections = datapath.connections
+        relays: list[frozenset[PeerName]] = []
+        stopped: list[int] = []
+        datapath.connect(("vxlan", "sleeve"))
+        connections.set_routes({PeerName(2): PeerName(2), PeerName(3): PeerName(2)}, lambda source: ())
+        connections._connections[7].switch.established("vxlan")
+        monkeypatch.setattr(connections.kernel, "set_relays", relays.append)
+        monkeypatch.setattr(connections.kernel, "stop_forwarding", stopped.append)
+        attributes = connections.attributes(7)
+        for event in (Held("timed out"), Established(), Held("timed out")):
+            connections._on_event(7, "sleeve", event)
+            assert (connections.attributes(7), connections.fallback(7), stopped) == (attributes, None, [])
+        assert relays == [set(), {PeerName(2)}, set()]
+        connections._on_kernel_event(7, Held("silent"))
+        await until(lambda: datapath.failed)
+        assert datapath.failed[0][1].endswith("sleeve: timed out; vxlan: silent")

@@ -21,6 +21,7 @@ import logging
 from collections import deque
 from collections.abc import Mapping
 from dataclasses import dataclass
+from enum import Enum, auto
 from typing import Final, NamedTuple
 
 from weave_cli.base.host_port import join_host_port
@@ -38,7 +39,14 @@ from weave_cli.router.datapath.forwarder.sleeve_packets import (
     zero_frame,
 )
 from weave_cli.router.datapath.overlay.heartbeat_pace import Latency
-from weave_cli.router.datapath.overlay.interface import SLEEVE, ControlReady, Established, Failed, Neighbour
+from weave_cli.router.datapath.overlay.interface import (
+    SLEEVE,
+    ControlReady,
+    Established,
+    Failed,
+    Held,
+    Neighbour,
+)
 from weave_cli.router.datapath.sleeve.fragment_check import FragmentCheck
 from weave_cli.router.datapath.sleeve.path_mtu import OVERSIZED, PathMtuSearch
 from weave_cli.router.datapath.sleeve.reply_address import ReplyAddress
@@ -104,11 +112,19 @@ class LinkChanged:
     link: SleeveLink
 
 
-SleeveEvent = Established | Failed | ControlReady | SpecialReady | LinkChanged
+SleeveEvent = Established | Held | Failed | ControlReady | SpecialReady | LinkChanged
+
+
+class _State(Enum):
+    NEW = auto()
+    PENDING = auto()
+    WORKING = auto()
+    HELD = auto()
+    FAILED = auto()
 
 
 class SleeveConnection:
-    """One end of a connection's sleeve; Established and Failed are reported at most once.
+    """One end of a connection's sleeve.
 
     `is_initiator`: we dialled the TCP connection, so the neighbour listens at `neighbour.address` and
     `neighbour.udp_port`. Otherwise its address is learned from its first heartbeat.
@@ -135,30 +151,31 @@ class SleeveConnection:
         self._fragments = FragmentCheck(allows_short=has_echo)
         self._silence = SilenceCheck(has_echo)
         self._reply = ReplyAddress()
-        self._is_running = False
+        self._state = _State.NEW
         self._has_heard = False
-        self._is_established = False
-        self._has_failed = False
         self._slowdown = 1.0
         self._heartbeat_sent_at = 0.0
         self._next_heartbeat: float | None = None
-        self._fails_at = 0.0
+        self._times_out_at = 0.0
+        self._next_retry = 0.0
         self._send_error: str | None = None
 
     # Inputs and outputs
 
     def start(self, now: float) -> None:
         """Start sending heartbeats if the neighbour's address is known, and start waiting for its own."""
-        self._is_running = True
-        self._fails_at = now + SILENCE_TIMEOUT_S
+        self._state = _State.PENDING
+        self._times_out_at = now + SILENCE_TIMEOUT_S
         self._events.append(LinkChanged(self.link))
         self._send_heartbeat(now)
 
     def receive_special(self, frame: bytes, address: tuple[str, int], now: float, local_ip: str = "") -> None:
         """Handle a special frame from the neighbour. `local_ip` is the address that it was sent to."""
-        if not self._is_running:
+        if self._state in (_State.NEW, _State.FAILED):
             return
-        if len(frame) == HEARTBEAT_LEN:
+        if self._state is _State.HELD and len(frame) in (HEARTBEAT_LEN, HEARTBEAT_LEN + 1):
+            self._receive_while_held(frame, address, local_ip, now)
+        elif len(frame) == HEARTBEAT_LEN:
             if int.from_bytes(frame[ETHERNET_HEADER_LEN:], "big") == self.neighbour.uid:
                 self._receive_heartbeat(address, local_ip, now)
         elif self._has_echo and len(frame) == HEARTBEAT_LEN + 1:
@@ -195,10 +212,12 @@ class SleeveConnection:
 
     def next_wake(self) -> float | None:
         """When to call on_wake; None before the start and after a failure."""
+        if self._state is _State.HELD:
+            return self._next_retry
         if not self._is_running:
             return None
         wakes = (
-            self._fails_at,
+            self._times_out_at,
             self._next_heartbeat,
             self._fragments.next_wake,
             self._search.next_wake,
@@ -208,16 +227,15 @@ class SleeveConnection:
         return min(wake for wake in wakes if wake is not None)
 
     def on_wake(self, now: float) -> None:
+        if self._state is _State.HELD and now >= self._next_retry:
+            self._retry(now)
         if not self._is_running:
             return
-        if now >= self._fails_at:
-            self._is_running = False
-            self._has_failed = True
-            reason = f"timed out waiting for {self._describe_heartbeat()}"  # the text of Go routers
-            self._events.append(Failed(f"{reason}: is UDP blocked?"))
+        if now >= self._times_out_at:
+            self._time_out(now)
             return
         if _is_due(self._next_heartbeat, now):
-            if not self._is_established:
+            if not self.is_working:
                 self._count_request()
             self._send_heartbeat(now)
         if _is_due(self._silence.overdue_at, now):
@@ -238,14 +256,18 @@ class SleeveConnection:
 
     @property
     def is_working(self) -> bool:
-        return self._is_established and self._is_running
+        return self._state is _State.WORKING
+
+    @property
+    def _is_running(self) -> bool:
+        return self._state in (_State.PENDING, _State.WORKING)
 
     @property
     def waits_for(self) -> str:
-        """What the path is waiting for, for status output; empty while it works, or once it has failed."""
-        if self._has_failed or (self._is_established and not self._silence.is_silent):
+        """What the path is waiting for, for status output; empty while it works, or after a timeout."""
+        if self._state in (_State.HELD, _State.FAILED) or (self.is_working and not self._silence.is_silent):
             return ""
-        if self._has_heard and not self._is_established:
+        if self._has_heard and not self.is_working:
             return f"{self.neighbour.label} has not acknowledged our UDP heartbeats"
         return f"waiting for {self._describe_heartbeat()}"
 
@@ -265,7 +287,7 @@ class SleeveConnection:
         self._slowdown = self._fragments.slowdown = factor
         if self._has_heard:
             deadline = now + SILENCE_TIMEOUT_S * factor
-            self._fails_at = deadline if factor > before else min(self._fails_at, deadline)
+            self._times_out_at = deadline if factor > before else min(self._times_out_at, deadline)
         if self._silence.overdue_at is not None:
             self._expect_heartbeat(now)
         if factor < before and self.is_working:
@@ -273,7 +295,7 @@ class SleeveConnection:
 
     @property
     def _interval_s(self) -> float:
-        if self._is_established:
+        if self.is_working:
             return SLOW_INTERVAL_S * self._slowdown
         return self._latency.stretch(FAST_INTERVAL_S)
 
@@ -291,34 +313,38 @@ class SleeveConnection:
         self._set_link(self.link._replace(local_ip=self._reply.ip))
         return self.link != before
 
-    def _receive_heartbeat(self, address: tuple[str, int], local_ip: str, now: float) -> None:
+    def _follow_neighbour(self, address: tuple[str, int], local_ip: str) -> None:
         if not self._is_initiator:  # the end that dialled follows its routes, and the other end follows it
             self._reply.on_heartbeat(local_ip)
         before = self.link.address
         self._set_link(self.link._replace(address=address, local_ip=self._reply.ip))
-        if before is None:
-            self._send_heartbeat(now)
-        elif address != before:
+        if before is not None and address != before:
             # A NAT on the path lost its mapping, or the neighbour uses another route.
             label = self.neighbour.label
             log.info("the UDP address of %s changed from %s:%d to %s:%d", label, *before, *address)
+
+    def _receive_heartbeat(self, address: tuple[str, int], local_ip: str, now: float) -> None:
+        had_address = self.link.address is not None
+        self._follow_neighbour(address, local_ip)
+        if not had_address:
+            self._send_heartbeat(now)
         if not self._has_heard:
             self._has_heard = True
             self._events.append(ControlReady(SUB_TAG_ESTABLISHED, b""))
-        self._fails_at = now + SILENCE_TIMEOUT_S * self._slowdown
+        self._times_out_at = now + SILENCE_TIMEOUT_S * self._slowdown
         self._expect_heartbeat(now)
         if self._slowdown > 1 and now - self._heartbeat_sent_at > SLOW_INTERVAL_S:
             # A NAT may expire the flow between infrequent heartbeats, but lets a reply through.
             self._send_heartbeat(now)
 
     def _establish(self, now: float) -> None:
-        """Mark the path as established, because our heartbeats were acknowledged.
+        """Mark the path as established, because the neighbour has answered.
 
-        Only the first call starts the probes, which are 60 kB each.
+        A repeated answer does not restart the probes, which are 60 kB each.
         """
-        if self._is_established:
+        if self.is_working:
             return
-        self._is_established = True
+        self._state = _State.WORKING
         self._reply.on_answer()
         if self._silence.overdue_at is None:  # the other direction may never work
             self._expect_heartbeat(now)
@@ -359,6 +385,42 @@ class SleeveConnection:
             self._silence.on_reply(now)
             self._reply.on_answer()
             self._expect_heartbeat(now)
+
+    # After a timeout: whether the path works again, while another overlay keeps the connection open
+
+    def _time_out(self, now: float) -> None:
+        timeout = f"timed out waiting for {self._describe_heartbeat()}"  # the text of Go routers
+        reason = f"{timeout}: is UDP blocked?"
+        if self._has_echo:
+            self._state = _State.HELD
+            self._events.append(Held(reason))
+            self._retry(now)
+        else:
+            self._state = _State.FAILED
+            self._events.append(Failed(reason))
+
+    def _retry(self, now: float) -> None:
+        """Request an echo. Heartbeats would keep the neighbour on a path that works in only one direction."""
+        self._next_retry = now + SLOW_INTERVAL_S * self._slowdown
+        self._count_request()
+        self.request_echo(now)
+
+    def _receive_while_held(self, frame: bytes, address: tuple[str, int], local_ip: str, now: float) -> None:
+        """Handle a heartbeat or an echo. Only an echo reply proves that both directions work."""
+        if not frame.startswith(encode_heartbeat(self.neighbour.uid)):
+            return
+        self._follow_neighbour(address, local_ip)
+        kind = frame[HEARTBEAT_LEN:]
+        if kind == _ECHO_REQUEST:
+            self._send_echo(_ECHO_REPLY)
+        elif kind == _ECHO_REPLY:
+            log.info("sleeve to %s works after its timeout", self.neighbour.label)
+            self._silence.on_reply(now)
+            self._send_heartbeat(now)
+            self._receive_heartbeat(address, local_ip, now)  # the reply counts as one
+            self._establish(now)
+        else:
+            self.request_echo(now)  # the neighbour may have resumed first
 
     # Probes: how large packets may be
 
