@@ -132,7 +132,7 @@ host3$ docker rm -f b3
 def test_rare_sequences_that_random_steps_have_found(runner, three_hosts):
     for steps in parse_rounds(_RESERVED_ELSEWHERE):
         runner.run(steps)
-    assert [container.addresses for container in runner.seen[1].containers] == [{"10.32.0.1"}]
+    assert address(three_hosts[1], "b2") == "10.32.0.1"
     check_unobserved_container(runner, three_hosts[0])
     check_unavoidable_duplicate(runner, three_hosts[1])
     check_backup_of_removed_container(runner, three_hosts[2])
