@@ -31,5 +31,6 @@ def check(data: bytes) -> None:
     except RemoteProtocolError:
         assert not first.current(0.0)
         return
+    assert message is not None
     second.on_broadcast(_SENDER, message.encode(0.0), 0.0)
     assert second.current(0.0) == first.current(0.0)

@@ -114,11 +114,13 @@ class Rejections(Gossiper):
         self._record(name, ip, failure, now)
         self.channel.broadcast(_Update({name: failure}))
 
-    def on_broadcast(self, source: PeerName, data: bytes, now: float) -> _Update:
+    def on_broadcast(self, source: PeerName, data: bytes, now: float) -> _Update | None:
         update = _decode(data)
+        # The neighbours of a peer that reports itself disagree about its links, so their relays form loops.
+        is_repeated = source in update.failures and self.find_explanation(source, now - PROBATION_S)
         for name, failure in update.failures.items():
             self._record(name, "", failure, now)
-        return update
+        return None if is_repeated else update
 
     def find_explanation(self, name: PeerName, since: float) -> Failure | None:
         """The reason that the peer has given for closing its connections, at this time or later."""

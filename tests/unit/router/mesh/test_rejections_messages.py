@@ -8,7 +8,7 @@ from tests.unit.router.mesh.node_driver import add, new_node
 from weave_cli.base.connection_failures import Failure, FailureCode, MergeObstacle, MeshSide, MeshSides
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
-from weave_cli.router.mesh.rejections import CHANNEL, Rejections
+from weave_cli.router.mesh.rejections import CHANNEL, Rejections, explain_address_conflict
 from weave_cli.router.wire.messages import Tag, decode_gossip
 
 _SIDES = MeshSides(MeshSide(2, MergeObstacle.IN_USE), MeshSide(3, MergeObstacle.IN_USE), True)
@@ -43,6 +43,16 @@ def test_only_the_code_decides_what_is_broadcast(failure: Failure, is_broadcast:
     ]
     received = [receive(message.data) for message in broadcasts if message.channel == CHANNEL]
     assert received == ([[failure]] if is_broadcast else [])
+
+
+def test_report_of_a_peer_about_itself_does_not_circulate() -> None:
+    rejections, blocked = Rejections(lambda name: True), PeerName(2)
+    data = decode_gossip(explain_address_conflict(blocked, 0.0)).data
+    assert rejections.on_broadcast(blocked, data, 0.0)
+    assert rejections.on_broadcast(blocked, data, 1.0) is None
+    assert rejections.find_explanation(blocked, 1.0), "it still explains a newer connection's end"
+    assert rejections.on_broadcast(PeerName(3), data, 1.0), "another router's report"
+    assert rejections.on_broadcast(blocked, data, 30.0), "a later attempt"
 
 
 def test_an_older_router_does_not_erase_the_sizes_of_the_meshes() -> None:
