@@ -83,6 +83,9 @@ class _Connections:
     def fallback(self, conn_id: int) -> None:
         return None
 
+    def is_only_sleeve_down(self, conn_id: int) -> bool:
+        return False
+
     def seconds_unchanged(self, conn_id: int) -> int:
         return 5
 

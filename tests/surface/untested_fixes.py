@@ -26,6 +26,7 @@ UNTESTED = {
     "firewall: omit_suffix": _PASSES_ON,
     "connections.absent": _PASSES_ON,
     "connections.nat": _PASSES_ON,
+    "connections.relay": _PASSES_ON,
     "connections.state: advice.fix": _PASSES_ON,
     "status: reason=refusal": _PASSES_ON,
     "status: NOT_RESPONDING, fix=fix": _PASSES_ON,

@@ -170,6 +170,8 @@ def _list_connections(
         }
         if fallback := overlays.fallback(conn_id):
             entry["Fallback"] = {**fallback, "Reason": escape_line(fallback["Reason"])}
+        if overlays.is_only_sleeve_down(conn_id):
+            entry["SleeveDown"] = True
         yield entry
 
 

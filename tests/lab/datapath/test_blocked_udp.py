@@ -36,6 +36,26 @@ def test_status_and_doctor_report_it_before_the_connection_times_out(lab, launch
         until(lambda host=host: list_hosts(report(host))[0].path == "vxlan", 60, "VXLAN is back")
 
 
+def test_blocked_relay_is_reported_only_by_the_hosts_that_need_it(lab, three_hosts):
+    relay, near, far = three_hosts
+    for host, peer in zip(three_hosts, ("", "--wait $HOST1", "--wait $HOST1"), strict=True):
+        host.run(f"weave launch-router --no-discovery {peer}", timeout=120)
+    near.run("weave expose")
+    ping = f"ping -c1 -W2 {far.run('weave expose')}"
+    until(lambda: near.run(ping), 30, "frames are relayed")
+
+    def list_states(host):
+        return [other.state for other in list_hosts(report(host))]
+
+    lab.block_udp(6783)
+    until(lambda: list_states(near) == ["not responding", "ok"], 45, "status shows the outage")
+    assert near.sh(ping).status != 0
+    assert "open UDP port 6783" in near.sh("weave doctor").stdout
+    assert list_states(relay) == ["ok", "ok"]
+    lab.unblock()
+    until(lambda: list_states(near) == ["slow", "ok"] and near.run(ping), 45, "the outage has ended")
+
+
 @pytest.mark.night
 def test_no_new_attempt_to_connect_hides_it(lab, two_hosts):
     for host, peer in zip(two_hosts, ("", "--wait $HOST1"), strict=True):

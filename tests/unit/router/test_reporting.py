@@ -36,6 +36,7 @@ def _router() -> Router:
     overlays = SimpleNamespace(
         attributes=lambda _: {"name": "sleeve", "vxlan": _FALLBACK["Reason"]},
         fallback=lambda _: _FALLBACK,
+        is_only_sleeve_down=lambda _: False,
         seconds_unchanged=lambda _: 5,
         diagnostics=dict,
     )

@@ -244,6 +244,13 @@ class OverlayConnections:
         connection = self._connections.get(conn_id)
         return None if connection is None else connection.fallback()
 
+    def is_only_sleeve_down(self, conn_id: int) -> bool:
+        """Whether the kernel overlay works, but sleeve, which carries all relayed frames, does not."""
+        connection = self._connections.get(conn_id)
+        if connection is None or connection.switch.best != connection.kernel_overlay:
+            return False
+        return not connection.switch.works(SLEEVE) or bool(self.sleeve.waits_for(conn_id))
+
     def seconds_unchanged(self, conn_id: int) -> int:
         """Seconds since the connection started or last changed its overlay."""
         connection = self._connections.get(conn_id)

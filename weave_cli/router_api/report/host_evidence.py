@@ -37,6 +37,8 @@ class Evidence:
     target: LocalConnection | None = None
     """This router's attempts to connect to it."""
     relay: str = ""
+    next_hop: LocalConnection | None = None
+    """The connection that frames to it take."""
     removal: str = ""
     """The command that removes the host; empty unless it owns addresses."""
     refusal: Failure = NO_FAILURE
@@ -76,6 +78,7 @@ def _read_named_hosts(report: Report) -> Iterator[Evidence]:
             is_in_mesh=name in members,
             connection=live.get(name),
             relay=members.get(relays[name], "") if relays.get(name, name) != name else "",
+            next_hop=live.get(relays.get(name, name)),
             removal=format_removal(owner, all_owners, router.get("Members", ())) if owner else "",
             refusal=find_refusal(absent[name]) if name in absent else NO_FAILURE,
             silent_s=silent[name]["Seconds"] if name in silent else None,

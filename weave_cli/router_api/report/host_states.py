@@ -97,6 +97,8 @@ class Host:
     """Whether this router tries to connect to the host."""
     is_silent: bool = False
     """Whether nothing comes back from it, not even an error."""
+    is_relay_blocked: bool = False
+    """Whether its frames are lost on the way to the host that relays them."""
     may_run: bool = False
     """Whether a refusal explains the host's absence, so that its addresses must not be taken over."""
 
@@ -147,10 +149,24 @@ def _assess(evidence: Evidence, report: Report) -> Host:
     if not host.is_in_mesh or evidence.silent_s is not None:
         return _assess_absent(host, evidence, report)
     if connection is None or (connection["State"] != "established" and evidence.relay):
+        hop = evidence.next_hop
+        if hop and hop.get("SleeveDown") and hop.get("Seconds", 0) >= CONNECT_S:
+            return _explain_blocked_relay(host, evidence.relay, router["Port"])
         return _assess_indirect(host, connection or evidence.target, evidence.relay, router)
     if "name" not in (connection["Attrs"] or {}):
         return _assess_without_overlay(host, connection, router["Port"])
     return _assess_overlay(host, connection, router)
+
+
+def _explain_blocked_relay(host: Host, relay: str, port: int) -> Host:
+    return replace(
+        host,
+        state=HostState.NOT_RESPONDING,
+        reason=f"UDP {port} to its relay {relay} is blocked",
+        # Earlier releases do not resume sleeve after its timeout.
+        fix=f"# open UDP port {port} here and on the relay, and upgrade a relay that is older than 0.10.1",
+        is_relay_blocked=True,
+    )
 
 
 def _assess_indirect(host: Host, attempt: LocalConnection | None, relay: str, router: Router) -> Host:

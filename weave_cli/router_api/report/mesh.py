@@ -138,6 +138,8 @@ class LocalConnection(FailureFields):
     Peer: NotRequired[PeerLabel]
     Encrypted: NotRequired[bool]
     Fallback: NotRequired[OverlayFallback]
+    SleeveDown: NotRequired[bool]
+    """Only the kernel overlay works, so the peer cannot relay. Added in 0.10.1."""
     HasLeft: NotRequired[bool]
     """The target's host has left the mesh with `weave reset`."""
 

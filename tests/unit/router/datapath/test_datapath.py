@@ -346,10 +346,12 @@ async def test_held_sleeve_suspends_only_relaying_until_vxlan_is_held_too(
         connections._connections[7].switch.established("vxlan")
         monkeypatch.setattr(connections.kernel, "set_relays", relays.append)
         monkeypatch.setattr(connections.kernel, "stop_forwarding", stopped.append)
+        monkeypatch.setattr(connections.sleeve, "waits_for", lambda _: "")
         attributes = connections.attributes(7)
         for event in (Held("timed out"), Established(), Held("timed out")):
             connections._on_event(7, "sleeve", event)
             assert (connections.attributes(7), connections.fallback(7), stopped) == (attributes, None, [])
+            assert connections.is_only_sleeve_down(7) == isinstance(event, Held)
         assert relays == [set(), {PeerName(2)}, set()]
         connections._on_kernel_event(7, Held("silent"))
         await until(lambda: datapath.failed)

@@ -4,7 +4,7 @@ import pytest
 
 from tests.fakes.mesh_reports import absent_host_report, mesh_report, troubled_report
 from weave_cli.base.durations import describe_duration
-from weave_cli.cli.doctor.checks.connections import check_absent_hosts, check_connections
+from weave_cli.cli.doctor.checks.connections import check_absent_hosts, check_connections, check_relayed_hosts
 from weave_cli.cli.status.host_table import draw_connections, draw_hosts
 from weave_cli.cli.status.topology import read_topology
 from weave_cli.cli.status.topology_text import draw_topology
@@ -125,6 +125,24 @@ def test_local_problems_are_shown() -> None:
     assert (
         headline.startswith("PROBLEMS  1 of 2") and problem == "containers get no addresses: it was removed"
     )
+
+
+@pytest.mark.parametrize(
+    ("is_line", "seconds", "states", "codes"),
+    [
+        (True, 30, ["not responding", "ok"], ["connections.relay"]),
+        (True, 2, ["slow", "ok"], []),
+        (False, 30, ["ok", "ok"], []),
+    ],
+    ids=["relayed", "new connection", "full mesh"],
+)
+def test_blocked_sleeve_affects_only_relayed_hosts(
+    is_line: bool, seconds: int, states: list[str], codes: list[str]
+) -> None:
+    report = mesh_report(3, is_line=is_line)
+    report["Router"]["Connections"][0].update({"SleeveDown": True, "Seconds": seconds})
+    assert [host.state for host in list_hosts(report)] == states
+    assert [finding.code for finding in check_relayed_hosts(report)] == codes
 
 
 def test_relayed_host_is_slow_and_listed_once() -> None:

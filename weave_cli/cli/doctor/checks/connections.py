@@ -244,10 +244,12 @@ def _check_own_mtu(mtu: int, underlay_mtu: int, overhead: int, router: Router) -
 
 
 def check_relayed_hosts(report: Report) -> Iterator[Finding]:
-    """Explain the hosts that NAT keeps from connecting directly."""
+    """Explain the hosts that NAT keeps from connecting directly, and those whose relay is blocked."""
     neighbours = find_live_connections(report["Router"])
     for host in list_hosts(report):
-        if host.note and host.key not in neighbours:
+        if host.is_relay_blocked:
+            yield warning("connections.relay", f"{host.label}: {host.reason}", why=_CUT_OFF, fix=host.fix)
+        elif host.note and host.key not in neighbours:
             why = "this works, but is slower and depends on the relay"
             yield note("connections.nat", host.note, why=why, fix=host.fix)
 
