@@ -48,7 +48,12 @@ def hosts(three_hosts: _Hosts) -> Iterator[_Hosts]:
 
 @pytest.mark.night
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("release", [None, RELEASES[-1]], ids=["current", "previous"])
+@pytest.mark.parametrize(
+    "release",
+    # `install_release` makes only the laptop plain, but the release's daemons run on the other hosts.
+    [None, pytest.param(RELEASES[-1], marks=pytest.mark.plain_hosts)],
+    ids=["current", "previous"],
+)
 def test_laptop_launches_joins_and_upgrades_hosts(hosts: _Hosts, release: str | None) -> None:
     one, two, laptop = hosts
     prelude = "set -e"
