@@ -7,8 +7,7 @@ of its own, so that it passes none of weave's firewall rules. The bridge connect
 Manual VXLAN connects namespaces on hosts without Docker or firewall rules.
 
 On a kernel with WireGuard and ESP, the encrypted networks follow; `python -m tests.machines.compare` runs
-those in an emulated machine. Their reference is WireGuard with routes instead of VXLAN and a bridge, which is
-the least that a network on WireGuard can cost.
+those in an emulated machine. Their references are in routed_wireguard.py.
 
 The CPU cost is the mean over all turns, from a flow's start until after its shortcut has expired and been
 replaced. br_netfilter starts out turned off, and each engine decides whether to turn it on.
@@ -32,6 +31,7 @@ from tests.bench.docker_hosts import Hosts, launch, on_new_hosts, restore, time_
 from tests.bench.kernel_profile import profile
 from tests.bench.measure import BenchError, Row, alternate, paired_ratio, run_benchmark, spread
 from tests.bench.path_cost import Connection, Samples, measure_costs
+from tests.bench.routed_wireguard import route_docker_bridges, route_namespaces
 from tests.bench.shortcut_share import FrameCounter, find_port
 from tests.lab import engines
 from tests.lab.hosts import LabHost
@@ -40,6 +40,7 @@ from weave_cli.router.datapath.shortcut.flows import LIFETIME_S
 _OVERLAY, _MANUAL, _BRIDGE = "Docker's overlay", "manual VXLAN, no Docker", "Docker bridge, one host"
 _ISOLATED, _BRIDGED = "weave, isolated network", "weave, no shortcut"
 _ROUTED: Final = "routed WireGuard, no Docker"
+_ROUTED_DOCKER: Final = "routed WireGuard, Docker"
 _NETWORKS: Final = {_OVERLAY: "overlay", "weave": "weave", _ISOLATED: "isolated"}
 _CAN_ENCRYPT: Final = (
     "unshare --net sh -c 'ip link add wg type wireguard && ip xfrm state add src 127.0.0.1 dst 127.0.0.1"
@@ -82,13 +83,10 @@ def collect(hosts: Hosts, options: Options) -> list[Row]:
 def _compare(hosts: Hosts, stack: ExitStack, options: Options, *, is_encrypted: bool) -> Iterator[Row]:
     one = hosts[0]
     prefix, runs = "encrypted, " if is_encrypted else "", options.runs
-    swarm = _start_docker_hosts(one, stack)
-    for host in (*hosts, *swarm):
-        # Lab hosts share this machine's kernel, in which the module is already loaded.
-        host.stop_engine()
-        host.set_bridge_filter(options.br_netfilter)
+    swarm = _start_docker_hosts(one, (6, 7), stack, options)
+    for host in hosts:
+        _restart_engine(host, options)
         host.run(f"umask 077; echo a long and random one >{_PASSWORD_FILE}")
-        host.start_engine()
     launch(hosts, f"--password-file={_PASSWORD_FILE}" if is_encrypted else "")
     engine_mb = _read_memory(swarm[0], "-x dockerd")
     paths = {_OVERLAY: _make_overlay(swarm, is_encrypted=is_encrypted)}
@@ -98,9 +96,7 @@ def _compare(hosts: Hosts, stack: ExitStack, options: Options, *, is_encrypted: 
             "docker network create -d weave --ipam-driver weave --subnet 10.33.1.0/24"
             " -o works.weave.network=bench isolated"
         )
-    references = (
-        {_ROUTED: _make_routed_wireguard(one, stack)} if is_encrypted else _make_references(hosts, stack)
-    )
+    references = _make_routed_paths(one, stack, options) if is_encrypted else _make_references(hosts, stack)
     for host in hosts:
         wait_for_weave_rules(host)
     paths |= {"weave": path_in(hosts, "weave"), _ISOLATED: path_in(hosts, "isolated"), **references}
@@ -113,8 +109,9 @@ def _compare(hosts: Hosts, stack: ExitStack, options: Options, *, is_encrypted: 
     }
     connections = {name: _connect(path, stack) for name, path in paths.items()}
     costs = measure_costs(connections, options.seconds)
-    yield _describe_engine(one, "weave")
-    yield _describe_engine(swarm[0], _OVERLAY)
+    for name in ("weave", _OVERLAY, _ROUTED_DOCKER):
+        if name in paths:
+            yield _describe_engine(paths[name].hosts[0], name)
     for name, (near, far) in counters.items():
         bridged, total = map(sum, zip(near.read(), far.read(), strict=True))
         yield Row(
@@ -155,12 +152,22 @@ def _describe_engine(host: LabHost, network: str) -> Row:
     return Row(measure=f"hosts of {network}: Docker {version}", value=f"br_netfilter {state}")
 
 
-def _start_docker_hosts(neighbor: LabHost, stack: ExitStack) -> Hosts:
-    hosts = neighbor.neighbor(6), neighbor.neighbor(7)
+def _start_docker_hosts(
+    neighbor: LabHost, numbers: tuple[int, int], stack: ExitStack, options: Options
+) -> Hosts:
+    hosts = neighbor.neighbor(numbers[0]), neighbor.neighbor(numbers[1])
     for host in hosts:
         stack.callback(host.power_off)
         host.replace()
+        _restart_engine(host, options)
     return hosts
+
+
+def _restart_engine(host: LabHost, options: Options) -> None:
+    """Set bridge filtering before the engine starts: in the shared kernel, the module is already loaded."""
+    host.stop_engine()
+    host.set_bridge_filter(options.br_netfilter)
+    host.start_engine()
 
 
 def _make_overlay(hosts: Hosts, *, is_encrypted: bool) -> Path:
@@ -194,25 +201,11 @@ def _start_plain_hosts(neighbor: LabHost, stack: ExitStack) -> Hosts:
     return plain
 
 
-def _make_routed_wireguard(neighbor: LabHost, stack: ExitStack) -> Path:
-    plain = _start_plain_hosts(neighbor, stack)
-    keys = [host.run("umask 077; wg genkey | tee /run/key | wg pubkey") for host in plain]
-    pids = [host.run("unshare --net sleep 1d & echo $!") for host in plain]
-    for near, far in ((0, 1), (1, 0)):
-        for command in (
-            "sysctl -qw net.ipv4.ip_forward=1",
-            "ip link add wg0 up mtu 1420 type wireguard",
-            f"wg set wg0 listen-port 51820 private-key /run/key peer {keys[far]}"
-            f" endpoint {plain[far].ip}:51820 allowed-ips 10.98.{far}.0/24",
-            f"ip route add 10.98.{far}.0/24 dev wg0",
-            f"ip link add port0 up mtu 1420 type veth peer name end0 mtu 1420 netns {pids[near]}",
-            f"ip address add 10.98.{near}.1/24 dev port0",
-            f"nsenter -t {pids[near]} -n ip address add 10.98.{near}.2/24 dev end0",
-            f"nsenter -t {pids[near]} -n ip link set end0 up",
-            f"nsenter -t {pids[near]} -n ip route add default via 10.98.{near}.1",
-        ):
-            plain[near].run(command)
-    return Path(plain, (pids[0], pids[1]), "10.98.1.2")
+def _make_routed_paths(neighbor: LabHost, stack: ExitStack, options: Options) -> dict[str, Path]:
+    return {
+        _ROUTED_DOCKER: route_docker_bridges(_start_docker_hosts(neighbor, (4, 5), stack, options)),
+        _ROUTED: route_namespaces(_start_plain_hosts(neighbor, stack)),
+    }
 
 
 def _make_references(hosts: Hosts, stack: ExitStack) -> dict[str, Path]:

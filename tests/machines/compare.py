@@ -15,17 +15,24 @@ from tests.bench.measure import prepare_process
 from tests.lab import engines
 from tests.lab.hosts import Lab
 from tests.machines.machine import WITHOUT_DOCKER, Machine
-from tests.machines.matrix import DEBIAN_UNSTABLE, Row
+from tests.machines.matrix import DEBIAN_12, DEBIAN_UNSTABLE, Row
 
 _TESTS: Final = Path(__file__).parents[1]
 _FILES: Final = ("bench/*.py", "lab/**/*.py", "lab/boot.sh", "lab/bin/*", "kernel/namespaces.py")
+#: By kernel. Debian's Docker 28.5 cannot copy the password into a container on the older ones.
+_USERLANDS: Final = {
+    "bullseye": DEBIAN_12,
+    "bookworm": DEBIAN_12,
+    "trixie": DEBIAN_UNSTABLE,
+    "sid": DEBIAN_UNSTABLE,
+}
 #: AppArmor's profile for `wg` would not let it read the reference's key.
 _BOOT_OPTIONS: Final = (*WITHOUT_DOCKER, "apparmor=0")
 #: The lab hosts in the machine take their images from its disk, which saves minutes.
-_PREPARE: Final = f"""set -e
+_PREPARE: Final = """set -e
 cp "$(ls /var/lib/docker/overlay2/*/diff/bin/busybox | head -n 1)" /usr/bin/
 mkdir /var/cache/images
-ln -s /var/lib/docker /var/cache/images/{DEBIAN_UNSTABLE.engine}
+ln -s /var/lib/docker /var/cache/images/{engine}
 modprobe br_netfilter
 """
 #: ESP depends on AES-NI and PCLMULQDQ, and WireGuard on SSSE3 and AVX2.
@@ -39,10 +46,9 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.machines.compare", description=__doc__)
     parser.add_argument("--cpu", default="Haswell-v4", help="QEMU's model; Nehalem has no AES-NI or AVX")
     parser.add_argument("--seconds", type=int, default=20, help="of traffic, on the machine's clock")
-    # Debian's Docker 28.5 cannot copy the password into a container on older kernels.
-    parser.add_argument("--kernel", choices=("trixie", "sid"), default="trixie", help="its Debian release")
+    parser.add_argument("--kernel", choices=_USERLANDS, default="trixie", help="its Debian release")
     options = parser.parse_args()
-    row = Row(userland=DEBIAN_UNSTABLE, kernel=options.kernel, firewall="none")
+    row = Row(userland=_USERLANDS[options.kernel], kernel=options.kernel, firewall="none")
     prepare_process()
     with (
         Lab(engines.prepare(engines.INSTALLED)) as lab,
@@ -51,7 +57,7 @@ def main() -> int:
         ) as machine,
     ):
         machine.copy_in((file for pattern in _FILES for file in _TESTS.glob(pattern)), "/opt/checkout")
-        machine.run(_PREPARE)
+        machine.run(_PREPARE.format(engine=row.userland.engine))
         result = machine.sh(
             "cd /opt/checkout && python -m tests.bench.bench_compare --encrypted-only --profile --runs=0"
             f" --seconds={options.seconds} --image-cache=/var/cache/images",
