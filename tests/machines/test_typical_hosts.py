@@ -2,6 +2,7 @@
 
 Each is a whole machine with Docker in its initial namespace, WireGuard, systemd-resolved, AppArmor and ufw.
 The first has jumbo frames, like a rented server, and the second the MTU of a home's PPPoE link.
+The second has a newer kernel, on which a single CPU gains from merging decrypted segments.
 Setting them up takes minutes, so the tests share them.
 """
 
@@ -9,9 +10,11 @@ from __future__ import annotations
 
 import json
 from contextlib import contextmanager
+from dataclasses import replace
 
 import pytest
 
+from tests.bench.routed_wireguard import route_docker_bridges
 from tests.lab.checks import until
 from tests.lab.datapath.traffic import Endpoint, check_exposure, check_shortcut, check_traffic, find_endpoint
 from tests.lab.examples.tutorial import read_steps
@@ -37,6 +40,16 @@ ufw allow 6783/tcp
 ufw allow 6783:6784/udp
 iptables -S INPUT | grep -qx -- '-P INPUT DROP'
 """
+_REMOVE_ROUTED_WIREGUARD = """set -e
+docker rm -f bench-routed
+docker network rm routed
+ip link del wg0
+iptables -w -D DOCKER-USER -i wg0 -o routed -j ACCEPT
+iptables -w -t nat -D POSTROUTING -o wg0 -j RETURN
+"""
+_FLUSH_TIMEOUT = "/sys/class/net/weave-wg/gro_flush_timeout"
+#: On the slow clocks of these machines, decrypting one packet takes longer than the router's timeout.
+_LONG_TIMEOUT_NS = "500000"
 _UPLINK_MTUS = (9001, 1492)
 _RUN = "docker run -d --init --restart=always"
 _SERVER = "busybox sh -c 'echo hello >/index.html; exec httpd -f'"
@@ -63,7 +76,7 @@ docker restart weave
 
 @pytest.fixture(scope="module")
 def machines(module_lab):
-    with booted(module_lab, TYPICAL, TYPICAL) as both:
+    with booted(module_lab, TYPICAL, replace(TYPICAL, kernel="trixie")) as both:
         for machine, mtu in zip(both, _UPLINK_MTUS, strict=True):
             machine.run(f"ip link set eth0 mtu {mtu}")
         run_on_all(both, _PREPARE)
@@ -92,6 +105,32 @@ def _br_netfilter_off(machines):
         yield
     finally:
         set_br_netfilter(machines, True)
+
+
+def _check_merged_download(machines, mtu):
+    """Check that `web2` receives a file intact, in packets that are larger than its MTU."""
+    one, two = machines
+    near, far = _find_webs(machines)
+
+    def read_link():
+        links = json.loads(far.run("ip -j -s link"))
+        return next(link for link in links if link["ifname"].startswith("ethwe"))
+
+    two.run(f"echo {_LONG_TIMEOUT_NS} >{_FLUSH_TIMEOUT}")
+    digest = one.run("docker exec web1 sh -c 'head -c 1000000 /dev/urandom | tee /file | md5sum'")
+    link = read_link()
+    far.run(f"ip link set {link['ifname']} mtu {mtu}")
+    assert far.run(f"curl -sS -m 200 http://{near.address}/file | md5sum") == digest
+    far.run(f"ip link set {link['ifname']} mtu {link['mtu']}")
+    before, after = link["stats64"]["rx"], read_link()["stats64"]["rx"]
+    mean_size = (after["bytes"] - before["bytes"]) / (after["packets"] - before["packets"])
+    assert mean_size > link["mtu"]
+
+
+def test_decrypted_segments_are_merged_where_that_helps_also_for_a_smaller_mtu(machines, shop):
+    assert run_on_all(machines, f"cat {_FLUSH_TIMEOUT}") == ["0", "20000"]
+    renew_wireguard_session(machines)
+    _check_merged_download(machines, mtu=1000)
 
 
 def test_a_created_network_carries_all_traffic(machines, shop):
@@ -124,6 +163,17 @@ def test_users_cannot_forge_frames(machines, shop):
         one.run(f"python3 - {user} {last} {vni} {near['local']} {far['local']} {far['port']}", stdin=_FORGE)
     until(lambda: "0a:00:00:00:00:02" in two.run("bridge fdb show"), SETTLE_S, "root's frame arrives")
     assert "0a:00:00:00:00:01" not in two.run("bridge fdb show")
+
+
+def test_the_routed_wireguard_of_the_benchmark_works_next_to_weave(machines, shop):
+    one, two = machines
+    run_on_all(machines, "ufw allow 51820/udp")
+    path = route_docker_bridges(machines)
+    wait_for_ping(one, f"docker exec bench-routed ping -c1 -s 1300 {path.target}")
+    _, received, sent = two.run("wg show wg0 transfer").split()
+    assert min(int(received), int(sent)) > 1300
+    wait_for_ping(one, f"docker exec web1 ping -c1 {find_endpoint(two, 'web2').address}")
+    run_on_all(machines, _REMOVE_ROUTED_WIREGUARD)
 
 
 @pytest.mark.night
@@ -223,6 +273,7 @@ def test_a_host_with_only_networks_takes_only_vxlan_from_the_tunnel(machines, sh
     two.run("weave relaunch --only-networks shop", timeout=900)
     wait_for_overlay(machines, "wireguard")
     wait_for_ping(one, f"docker exec web1 ping -c1 -s 1300 {far.address}")
+    _check_merged_download(machines, mtu=1300)
 
     # This rule only counts. It comes after the tunnel's filter, and before the firewall drops anything.
     run_on_all(machines, "iptables -w -t raw -I PREROUTING -i weave-wg -p udp --dport 9")

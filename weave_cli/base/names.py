@@ -78,6 +78,9 @@ TEST_LABEL: Final = "works.weave.test"
 
 #: A writable mount of the host's /proc/sys/net in our containers, where the usual path is read-only.
 SYSCTL_NET_MOUNT: Final = "/weave/sys/net"
+#: The settings of virtual network devices, and their writable mount in the container of an encrypting router.
+VIRTUAL_DEVICES: Final = "/sys/devices/virtual/net"
+VIRTUAL_DEVICES_MOUNT: Final = "/weave/sys/devices"
 #: Where our containers mount the directory of Docker's socket.
 DOCKER_DIRECTORY: Final = "/weave/docker"
 #: Where the plugin's container mounts the host's /proc, to find its own PID on the host.

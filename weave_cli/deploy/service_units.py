@@ -22,6 +22,7 @@ from weave_cli.base.names import (
     PLUGIN_SOCKET_DIRECTORY,
     PLUGIN_STATE,
     TUN_CONTROL,
+    VIRTUAL_DEVICES,
 )
 from weave_cli.base.settings import RESTARTED
 from weave_cli.daemon.plugin_options import CONTAINERS_OPTION
@@ -89,7 +90,7 @@ ProtectSystem=strict
 ProtectHome=read-only
 ProtectControlGroups=yes
 ProtectKernelTunables=yes
-ReadWritePaths=/proc/sys/net
+ReadWritePaths=/proc/sys/net -{VIRTUAL_DEVICES}
 DevicePolicy=closed
 DeviceAllow={TUN_CONTROL} rw
 RestrictNamespaces=yes

@@ -25,6 +25,8 @@ from weave_cli.base.names import (
     STATE_DIRECTORY,
     SYSCTL_NET_MOUNT,
     TUN_CONTROL,
+    VIRTUAL_DEVICES,
+    VIRTUAL_DEVICES_MOUNT,
     WAIT_DIRECTORY,
     WAIT_VOLUME,
 )
@@ -94,6 +96,10 @@ class Mount(NamedTuple):
     def __str__(self) -> str:
         mode = "ro" if self.is_read_only else "rw"
         return f"{self.source}:{self.target}:{mode}{',z' if self.is_shared else ''}"
+
+
+#: Lets the router tune the WireGuard device (host/devices/tunnel_gro.py). It also works without.
+DEVICES_MOUNT: Final = Mount(source=VIRTUAL_DEVICES, target=VIRTUAL_DEVICES_MOUNT)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

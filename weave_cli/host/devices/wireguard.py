@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.names import TUNNEL_DEVICE
+from weave_cli.host.devices.tunnel_gro import ensure_flush_timeout
 from weave_cli.host.netlink.interfaces import disable_transmit_offloads
 from weave_cli.host.netlink.iproute import call_iproute, dump, open_pyroute2
 from weave_cli.host.netlink.links import (
@@ -104,6 +105,7 @@ def ensure_tunnel(wanted: TunnelSettings, mtu: int) -> Tunnel:
     # pages, so WireGuard must reallocate each to encrypt it. Without, one pass copies and checksums them.
     with suppress(OSError):  # it only saves CPU time
         disable_transmit_offloads(TUNNEL_DEVICE)
+    ensure_flush_timeout()
     _ensure_address(link, wanted.address)
     public_key = _configure(wanted.udp_port)
     bring_up_on_port(link, TUNNEL_DEVICE, wanted.udp_port)

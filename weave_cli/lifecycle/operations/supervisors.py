@@ -22,8 +22,10 @@ from weave_cli.daemon.exit_record import find_exit_record
 from weave_cli.deploy import own_containers, services
 from weave_cli.deploy.host_state import STAGED_SUFFIX
 from weave_cli.deploy.launch_options import Daemon
+from weave_cli.deploy.mount_probe import can_mount
 from weave_cli.deploy.service_units import SERVICE_SENTINEL, SERVICE_STATE, SOCKET_UNIT, make_units
 from weave_cli.deploy.specs import (
+    DEVICES_MOUNT,
     ContainerSpec,
     find_option,
     make_plugin_spec,
@@ -126,8 +128,7 @@ class Containers(Supervisor):
 
     def _make_spec(self, daemon: Daemon) -> ContainerSpec:
         if daemon.component == "router":
-            files = [path for path in _IDENTITY_FILES if on_host(path).is_file()]
-            return make_router_spec(daemon, daemon.settings, [*files, *list_avahi_mounts()])
+            return self._make_router_spec(daemon)
         docker_socket = real_host_path(self._settings.docker_socket)
         if daemon.component == "proxy":
             return make_proxy_spec(daemon, daemon.settings, docker_socket)
@@ -135,6 +136,13 @@ class Containers(Supervisor):
         return make_plugin_spec(
             daemon, daemon.settings, docker_socket, facts.directory_to_correct, facts.root_directory
         )
+
+    def _make_router_spec(self, router: Daemon) -> ContainerSpec:
+        files = [path for path in _IDENTITY_FILES if on_host(path).is_file()]
+        spec = make_router_spec(router, router.settings, [*files, *list_avahi_mounts()])
+        if router.password is not None and can_mount(self._client, DEVICES_MOUNT):
+            return replace(spec, mounts=(*spec.mounts, DEVICES_MOUNT))
+        return spec
 
     def _check_starting(self, name: str, waited_s: float, *, is_new: bool) -> None:
         existing = lookup.find_our_container(self._client, name)

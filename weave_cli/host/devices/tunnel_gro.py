@@ -1,0 +1,40 @@
+"""Lets the kernel merge the TCP segments that WireGuard decrypts (generic receive offload, GRO).
+
+WireGuard often delivers one packet at a time, and the kernel ends merging after each delivery. With a flush
+timeout, it waits for the next segment instead. The end of a message has the flag PSH, and does not wait.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import re
+from pathlib import Path
+from typing import Final
+
+from weave_cli.base.names import TUNNEL_DEVICE, VIRTUAL_DEVICES, VIRTUAL_DEVICES_MOUNT
+
+log = logging.getLogger(__name__)
+
+_FLUSH_TIMEOUT_NS: Final = 20_000
+#: With one CPU, Linux 6.1 merges well by itself, and a timeout can make it switch threads far more often.
+_SINGLE_CPU_SINCE: Final = (6, 12)
+
+
+def ensure_flush_timeout() -> None:
+    """Set the tunnel's timeout where that helps and is permitted, unless the operator has set one."""
+    if not benefits_from_timeout(os.uname().release, os.cpu_count() or 1):
+        return
+    mount = Path(VIRTUAL_DEVICES_MOUNT)
+    devices = mount if mount.is_dir() else Path(VIRTUAL_DEVICES)
+    path = devices / TUNNEL_DEVICE / "gro_flush_timeout"
+    try:
+        if path.read_text().strip() == "0":
+            path.write_text(str(_FLUSH_TIMEOUT_NS))
+    except OSError as error:  # it only saves CPU time
+        log.debug("cannot set %s: %s", path, error)
+
+
+def benefits_from_timeout(kernel_release: str, cpu_count: int) -> bool:
+    version = tuple(int(number) for number in re.findall(r"\d+", kernel_release)[:2])
+    return cpu_count > 1 or version >= _SINGLE_CPU_SINCE
