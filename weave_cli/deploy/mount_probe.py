@@ -9,7 +9,7 @@ from docker.types import LogConfig
 
 from weave_cli import __version__
 from weave_cli.base.names import COMPONENT_LABEL, LABEL, image_name
-from weave_cli.deploy.own_containers import remove_container, start_container
+from weave_cli.deploy.own_containers import PROBE_PREFIX, remove_container, start_container
 from weave_cli.deploy.specs import Mount
 from weave_cli.engine.client import Docker, docker_errors
 from weave_cli.engine.errors import QueryError
@@ -32,7 +32,7 @@ def can_mount(client: Docker, mount: Mount) -> bool:
 
 
 def _create_probe(client: Docker, mount: Mount) -> str:
-    """If the command is killed, the container is removed like any other helper."""
+    """Create the container. If the command is killed before it starts, `weave reset` removes it."""
     with docker_errors(f"create a container that mounts {mount.source}"):
         host_config = client.api.create_host_config(
             auto_remove=True,
@@ -46,7 +46,7 @@ def _create_probe(client: Docker, mount: Mount) -> str:
         response = client.api.create_container(
             image_name(),
             command=["python", "--version"],
-            name=f"weavehelper-{secrets.token_hex(6)}",
+            name=f"{PROBE_PREFIX}{secrets.token_hex(6)}",
             labels={LABEL: __version__, COMPONENT_LABEL: "helper"},
             environment={"WEAVE_CIDR": "none"},
             host_config=host_config,

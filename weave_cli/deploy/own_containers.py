@@ -43,6 +43,8 @@ _CONFLICT: Final = 409
 _NONRECURSIVE_SINCE: Final = "1.40"
 #: No engine takes longer between creating and starting a container.
 _MAX_START_DELAY_S: Final = 60
+#: Probes run under the host lock, so any that the next command finds is stale.
+PROBE_PREFIX: Final = "weavehelper-probe-"
 
 
 class NameInUseError(DockerError):
@@ -213,7 +215,8 @@ def list_stale_helpers(client: Docker, now: float) -> list[str]:
     return [
         row["Names"][0].removeprefix("/")
         for row in rows
-        if row["State"] == "created" and now - row["Created"] > _MAX_START_DELAY_S and row["Names"]
+        if row["State"] == "created" and row["Names"]
+        if now - row["Created"] > _MAX_START_DELAY_S or row["Names"][0].startswith(f"/{PROBE_PREFIX}")
     ]
 
 

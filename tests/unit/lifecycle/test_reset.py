@@ -121,6 +121,7 @@ def test_reset_removes_lost_helper_containers(engine: FakeEngine, settings: Sett
     labels = {LABEL: "0.1.0", COMPONENT_LABEL: "helper"}
     engine.add_container("weavehelper-lost", labels=labels)
     engine.add_container("weavehelper-being-started", labels=labels, created_at=time.time())
+    engine.add_container("weavehelper-probe-lost", labels=labels, created_at=time.time())
     engine.add_container("weavehelper-running", labels=labels, status="running")
     engine.add_container("web")
     apply(plan_reset, engine, settings, force=False)
