@@ -90,7 +90,7 @@ ProtectSystem=strict
 ProtectHome=read-only
 ProtectControlGroups=yes
 ProtectKernelTunables=yes
-ReadWritePaths=/proc/sys/net -{VIRTUAL_DEVICES}
+ReadWritePaths=/proc/sys/net
 DevicePolicy=closed
 DeviceAllow={TUN_CONTROL} rw
 RestrictNamespaces=yes
@@ -194,6 +194,7 @@ def make_units(
 
 def _format_router_unit(router: Daemon) -> str:
     restarted = f"Environment={RESTARTED}=yes\n" if router.restarts else ""
+    devices = "" if router.password is None else f"\nReadWritePaths=-{VIRTUAL_DEVICES}"
     return _format_service(
         router,
         *([] if router.password is None else [f"--password-file={SERVICE_PASSWORD}"]),
@@ -205,7 +206,7 @@ def _format_router_unit(router: Daemon) -> str:
         dependencies="Wants=network-online.target\nAfter=network-online.target firewalld.service",
         capabilities="CAP_NET_ADMIN CAP_NET_RAW CAP_NET_BIND_SERVICE CAP_SETUID CAP_SETGID CAP_KILL",
         # Not the plugin's working directory: Python imports from there, and the router can write there.
-        extra=f"{restarted}WorkingDirectory={SERVICE_STATE}\n{_LOAD_MODULES}\n{_ROUTER_SANDBOX}",
+        extra=f"{restarted}WorkingDirectory={SERVICE_STATE}\n{_LOAD_MODULES}\n{_ROUTER_SANDBOX}{devices}",
     )
 
 

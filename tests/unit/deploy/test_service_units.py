@@ -77,6 +77,11 @@ def test_environment_escapes_specifiers_but_not_variables() -> None:
     assert 'Environment="DOCKER_HOST=unix:///run/50%%/$USER.sock"' in units[PLUGIN_UNIT].splitlines()
 
 
+def test_only_an_encrypting_router_may_write_to_sys() -> None:
+    assert "/sys/devices" in make_units([ROUTER], "/d.sock")[ROUTER_UNIT]
+    assert "/sys/devices" not in make_units([replace(ROUTER, password=None)], "/d.sock")[ROUTER_UNIT]
+
+
 def test_unwanted_plugin_has_no_units() -> None:
     assert set(make_units([ROUTER], "/d.sock")) == {ROUTER_UNIT, DROP_IN}
 
