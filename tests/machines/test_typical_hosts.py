@@ -2,7 +2,7 @@
 
 Each is a whole machine with Docker in its initial namespace, WireGuard, systemd-resolved, AppArmor and ufw.
 The first has jumbo frames, like a rented server, and the second the MTU of a home's PPPoE link.
-The second has a newer kernel, on which a single CPU gains from merging decrypted segments.
+The second has a newer kernel, on which the router has decrypted segments merged.
 Setting them up takes minutes, so the tests share them.
 """
 

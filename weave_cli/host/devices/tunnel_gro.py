@@ -17,13 +17,13 @@ from weave_cli.base.names import TUNNEL_DEVICE, VIRTUAL_DEVICES, VIRTUAL_DEVICES
 log = logging.getLogger(__name__)
 
 _FLUSH_TIMEOUT_NS: Final = 20_000
-#: With one CPU, Linux 6.1 merges well by itself, and a timeout can make it switch threads far more often.
-_SINGLE_CPU_SINCE: Final = (6, 12)
+#: Linux 6.1 merges well by itself, and a timeout can make it switch threads far more often.
+_OLDEST_KERNEL: Final = (6, 12)
 
 
 def ensure_flush_timeout() -> None:
-    """Set the tunnel's timeout where that helps and is permitted, unless the operator has set one."""
-    if not benefits_from_timeout(os.uname().release, os.cpu_count() or 1):
+    """Set the tunnel's timeout on recent kernels, where permitted, unless the operator has set one."""
+    if _read_kernel_version() < _OLDEST_KERNEL:
         return
     mount = Path(VIRTUAL_DEVICES_MOUNT)
     devices = mount if mount.is_dir() else Path(VIRTUAL_DEVICES)
@@ -35,6 +35,5 @@ def ensure_flush_timeout() -> None:
         log.debug("cannot set %s: %s", path, error)
 
 
-def benefits_from_timeout(kernel_release: str, cpu_count: int) -> bool:
-    version = tuple(int(number) for number in re.findall(r"\d+", kernel_release)[:2])
-    return cpu_count > 1 or version >= _SINGLE_CPU_SINCE
+def _read_kernel_version() -> tuple[int, ...]:
+    return tuple(int(number) for number in re.findall(r"\d+", os.uname().release)[:2])
