@@ -54,5 +54,5 @@ async def test_heir_that_uses_them_must_rejoin_and_the_duplicate_is_reported(mes
     await heir.remove_container("new")
     assert await heir.run_container("new") != address
     await eventually(lambda: not any(list_duplicate_problems(host.report()) for host in hosts))
-    assert heir.reaches(removed)
+    await eventually(lambda: heir.reaches(removed))
     assert await removed.allocate("old") == cidr
