@@ -13,7 +13,7 @@ SET_THE_MODE = {
     "host/system/discovery_directory.py",
     "proxy/wrapper/__init__.py",
 }
-WRITE_EXISTING_FILES = {"host/system/host_names.py", "host/system/sysctls.py"}
+WRITE_EXISTING_FILES = {"host/devices/tunnel_gro.py", "host/system/host_names.py", "host/system/sysctls.py"}
 
 
 def test_other_modules_use_make_directory_and_replace_file() -> None:

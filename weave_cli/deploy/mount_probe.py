@@ -4,15 +4,19 @@ from __future__ import annotations
 
 import logging
 import secrets
+from contextlib import suppress
 
 from docker.types import LogConfig
 
 from weave_cli import __version__
+from weave_cli.base.errors import DockerError
 from weave_cli.base.names import COMPONENT_LABEL, LABEL, image_name
 from weave_cli.deploy.own_containers import PROBE_PREFIX, remove_container, start_container
 from weave_cli.deploy.specs import Mount
 from weave_cli.engine.client import Docker, docker_errors
 from weave_cli.engine.errors import QueryError
+from weave_cli.engine.facts import read_row_name
+from weave_cli.engine.lookup import list_container_rows
 
 log = logging.getLogger(__name__)
 
@@ -31,8 +35,15 @@ def can_mount(client: Docker, mount: Mount) -> bool:
     return True
 
 
+def remove_lost_probes(client: Docker) -> None:
+    """Remove the containers of interrupted commands, which would keep an old image in use."""
+    with suppress(DockerError):  # the next change tries again
+        for row in list_container_rows(client, all=True, filters={"label": f"{COMPONENT_LABEL}=helper"}):
+            if read_row_name(row).startswith(PROBE_PREFIX):
+                remove_container(client, row["Id"])
+
+
 def _create_probe(client: Docker, mount: Mount) -> str:
-    """Create the container. If the command is killed before it starts, `weave reset` removes it."""
     with docker_errors(f"create a container that mounts {mount.source}"):
         host_config = client.api.create_host_config(
             auto_remove=True,

@@ -16,6 +16,7 @@ from weave_cli.deploy.host_config import HostConfig
 from weave_cli.deploy.host_state import HostState
 from weave_cli.deploy.launch_options import COMPONENTS, LaunchOptions
 from weave_cli.deploy.legacy import find_config
+from weave_cli.deploy.mount_probe import remove_lost_probes
 from weave_cli.deploy.observation import observe_processes
 from weave_cli.lifecycle import record
 from weave_cli.lifecycle.executor import execute
@@ -74,6 +75,7 @@ def roll_back(session: LaunchSession, transaction: Transaction, stored: HostConf
 
 def conclude(session: LaunchSession, steps: Iterable[Step]) -> WeaveError | None:
     """Run a transaction's last steps. It stays open if one of them fails."""
+    remove_lost_probes(session.client)
     if error := execute(session, steps):
         record.write_failure(error.message)
         return error
