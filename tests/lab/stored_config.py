@@ -2,7 +2,7 @@
 
 import json
 
-from weave_cli.base.names import CONFIG_DIRECTORY, DISCOVERY_DIRECTORY, LABEL
+from weave_cli.base.names import CONFIG_DIRECTORY, DISCOVERY_DIRECTORY, LABEL, VIRTUAL_DEVICES
 from weave_cli.base.secret_files import CONTAINER_KEY
 
 CONFIG = CONFIG_DIRECTORY
@@ -30,7 +30,8 @@ def read_effective(host):
         binds = [
             bind
             for bind in host_config["Binds"]
-            if not bind.startswith((DISCOVERY_DIRECTORY, CONFIG)) and not bind.endswith("/containers:ro")
+            if not bind.startswith((DISCOVERY_DIRECTORY, CONFIG, VIRTUAL_DEVICES))
+            and not bind.endswith("/containers:ro")
         ]
         if container["Name"] == "/weaveplugin" and config["Labels"][LABEL] == "0.3.0":
             # An upgrade adds this capability.
