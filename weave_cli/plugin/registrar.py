@@ -16,7 +16,7 @@ from typing import Any, Final
 from weave_cli.attach.registrar.dns_names import DnsName, make_names
 from weave_cli.attach.registrar.registrar import Registrar
 from weave_cli.attach.registrar.router_monitor import RouterMonitor
-from weave_cli.base.errors import StoreError
+from weave_cli.base.errors import RouterError, StoreError
 from weave_cli.base.names import HOST_LINK_PREFIX, host_link
 from weave_cli.engine.async_client import AsyncDockerClient, Inspection
 from weave_cli.engine.client import Docker
@@ -34,6 +34,7 @@ from weave_cli.plugin.compose_services import list_services
 from weave_cli.plugin.journal import Journal
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.compose_services import ComposeService, put_compose_services
+from weave_cli.router_api.sync import RouterUnreachableError
 
 log = logging.getLogger(__name__)
 
@@ -173,10 +174,15 @@ class PluginRegistrar(Registrar):
         return names
 
     async def _read_owned(self) -> Mapping[str, Sequence[Cidr]]:
+        """Raises RouterUnreachableError, because an empty result would remove attached containers' names."""
         if self._owned is None:
-            self._owned = {}
-            with self._monitor.logging_failure("list the addresses of containers"):
+            try:
                 self._owned = await self._router.list_owned()
+            except RouterUnreachableError:
+                raise
+            except RouterError as error:  # it may last, and other containers need their names
+                log.warning("cannot list the addresses of containers: %s", error)
+                self._owned = {}
         return self._owned
 
     def _remember(self, container_id: str, names: Set[DnsName]) -> None:

@@ -12,6 +12,7 @@ from tests.unit.plugin.registrar_host import DRIVERS, running_registrar
 from weave_cli.base.names import host_link
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.plugin.registrar import PluginRegistrar
+from weave_cli.router_api.sync import RouterUnreachableError
 
 
 async def test_stale_names_are_removed_at_startup() -> None:
@@ -124,6 +125,22 @@ async def test_attached_container_keeps_names_after_router_restart() -> None:
         host.router.restart_forgetting_names()
         await host.wait_for_names(container, *names)
         assert len(host.router.names) == 2
+
+
+async def test_attached_container_keeps_names_if_the_router_fails_to_list_addresses(mocker) -> None:
+    async with running_registrar() as host:
+        container = host.engine.add("a", hostname="a", domainname="weave.local", pid=7)
+        host.router.owned[container.id] = [parse_cidr("10.32.0.9/12")]
+        host.registrar.resync()
+        await host.wait_for_names(container, "a.weave.local.=10.32.0.9")
+        list_owned = mocker.patch.object(
+            host.client, "list_owned", side_effect=RouterUnreachableError("down")
+        )
+        host.registrar.resync()
+        await until(lambda: list_owned.call_count > 1)  # the comparison is repeated
+        assert host.router.fqdns(container.id) == ["a.weave.local.=10.32.0.9"]
+        # A locked container's hostname cannot be read again.
+        assert [fqdn for _, _, fqdn in host.journal.list_names()] == ["a.weave.local."]
 
 
 async def test_comparison_during_a_detach_does_not_restore_the_name(monkeypatch) -> None:
