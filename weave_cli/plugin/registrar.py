@@ -16,7 +16,7 @@ from typing import Any, Final
 from weave_cli.attach.registrar.dns_names import DnsName, make_names
 from weave_cli.attach.registrar.registrar import Registrar
 from weave_cli.attach.registrar.router_monitor import RouterMonitor
-from weave_cli.base.errors import RouterError, StoreError
+from weave_cli.base.errors import StoreError
 from weave_cli.base.names import HOST_LINK_PREFIX, host_link
 from weave_cli.engine.async_client import AsyncDockerClient, Inspection
 from weave_cli.engine.client import Docker
@@ -34,7 +34,6 @@ from weave_cli.plugin.compose_services import list_services
 from weave_cli.plugin.journal import Journal
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.compose_services import ComposeService, put_compose_services
-from weave_cli.router_api.sync import RouterUnreachableError
 
 log = logging.getLogger(__name__)
 
@@ -174,15 +173,14 @@ class PluginRegistrar(Registrar):
         return names
 
     async def _read_owned(self) -> Mapping[str, Sequence[Cidr]]:
-        """Raises RouterUnreachableError, because an empty result would remove attached containers' names."""
         if self._owned is None:
-            try:
+            # If the request fails, attached containers must keep their names.
+            self._owned = {
+                container_id: [_make_host_route(name.address) for name in names]
+                for container_id, names in self._names.items()
+            }
+            with self._monitor.logging_failure("list the addresses of containers"):
                 self._owned = await self._router.list_owned()
-            except RouterUnreachableError:
-                raise
-            except RouterError as error:  # it may last, and other containers need their names
-                log.warning("cannot list the addresses of containers: %s", error)
-                self._owned = {}
         return self._owned
 
     def _remember(self, container_id: str, names: Set[DnsName]) -> None:
@@ -237,5 +235,8 @@ def _find_local_subnet(address: int, scope: LocalSubnets, *, is_fixed: bool) -> 
     if isinstance(scope, Uncoordinated):
         subnets = () if is_fixed else scope.subnets
         return next((subnet for subnet in subnets if address in subnet.network), None)
-    host_route = Cidr6(address, 128) if is_address6(address) else Cidr(address, 32)
-    return next((subnet for subnet in scope if address in subnet.network), host_route)
+    return next((subnet for subnet in scope if address in subnet.network), _make_host_route(address))
+
+
+def _make_host_route(address: int) -> Cidr:
+    return Cidr6(address, 128) if is_address6(address) else Cidr(address, 32)

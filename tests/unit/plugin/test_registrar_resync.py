@@ -143,6 +143,22 @@ async def test_attached_container_keeps_names_if_the_router_fails_to_list_addres
         assert [fqdn for _, _, fqdn in host.journal.list_names()] == ["a.weave.local."]
 
 
+async def test_disconnect_removes_all_names_even_if_the_router_fails_to_list_addresses(mocker) -> None:
+    attached = parse_cidr("10.2.1.1/24")
+    mocker.patch("weave_cli.plugin.registrar.read_peer_addresses", return_value=[attached])
+    async with running_registrar() as host:
+        await host.wait_for_first_sync()
+        container = host.container("a")
+        host.router.owned[container.id] = [attached]
+        host.start(container)
+        await host.wait_for_names(container, "a.weave.local.=10.32.0.1", "a.weave.local.=10.2.1.1")
+        host.router.add_name(container.id, "10.32.0.1", "given.weave.local.")
+        mocker.patch.object(host.client, "list_owned", side_effect=RouterUnreachableError("down"))
+        del container.addresses["net"]
+        host.network_event("disconnect", container)
+        await host.wait_for_names(container, "a.weave.local.=10.2.1.1")
+
+
 async def test_comparison_during_a_detach_does_not_restore_the_name(monkeypatch) -> None:
     detached, kept = parse_cidr("10.2.1.1/24"), parse_cidr("10.32.0.9/12")
     monkeypatch.setattr("weave_cli.plugin.registrar.read_peer_addresses", lambda _: [kept])

@@ -121,9 +121,6 @@ class Registrar(ABC):
             await self._record_tracker.signal_reports.wait()
             try:
                 await work()
-            except RouterUnreachableError as error:
-                log.warning("cannot update names: %s", error)
-                self._monitor.report_failure()  # a comparison follows when the router returns
             except DockerError as error:
                 log.warning("%s", error)
                 self._compare_later()  # the comparison finds whatever was missed
