@@ -9,7 +9,7 @@ from typing import Final
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError, UsageError
-from weave_cli.base.host_port import host_of
+from weave_cli.base.host_port import host_of, join_host_port
 from weave_cli.base.host_text import read_host_text
 from weave_cli.base.names import DEFAULT_RANGE, find_network_id
 from weave_cli.base.settings import MIN_KERNEL_VERSION, is_older
@@ -100,8 +100,8 @@ def check_ports(context: CheckContext) -> Iterator[Finding]:
         mesh_address=flags.HOST.get(stored),
     ):
         code = f"ports.{needed.protocol}-{needed.purpose.split()[-1].lower()}"
-        prefix = "" if needed.address is None else f"{needed.address}:"
-        label = f"{prefix}{needed.port}/{needed.protocol} ({needed.purpose})"
+        port = needed.port if needed.address is None else join_host_port(needed.address, needed.port)
+        label = f"{port}/{needed.protocol} ({needed.purpose})"
         why = f"{needed.purpose} needs it"
         process = find_owner(needed.protocol, needed.port, needed.address)
         owner = process or find_listener(needed.protocol, needed.port, needed.address)

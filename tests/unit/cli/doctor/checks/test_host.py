@@ -75,6 +75,13 @@ def test_mesh_port_is_checked_only_at_the_address_of_host(
     assert list_problems(check_ports(make_context(report=None, config=config))) == expected
 
 
+def test_ipv6_address_of_a_port_has_brackets(mocker: MockerFixture) -> None:
+    mocker.patch.multiple(host, find_owner=lambda *_: None, find_listener=lambda *_: "nc")
+    config = stub(values=lambda _: {"--host": "::"})
+    findings = check_ports(make_context(report=None, config=config))
+    assert "[::]:6783/tcp (the mesh) is taken by nc" in [finding.message for finding in findings]
+
+
 def test_dns_port_is_checked_where_a_launch_would_listen(mocker: MockerFixture) -> None:
     """Without docker0, weaveDNS listens on the gateway bridge."""
     mocker.patch.object(interfaces, "find_interface_address", {"docker_gwbridge": "192.0.2.1"}.get)
