@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from tests.lab.addresses.consistency import EVENTUAL, Fault, Host, find_faults
 from tests.lab.addresses.duplicates import DuplicateJudge, describe_reports, resolve_duplicate
+from tests.lab.addresses.missed_stops import MissedStops
 from tests.lab.addresses.observation import ObservationError, Observer
 from tests.lab.addresses.probes import INTERVAL_S, find_unreached, warm_caches
 from tests.lab.addresses.random_steps import (
@@ -73,6 +74,7 @@ class Runner:
         self._since: dict[Fault, float] = {}
         """When each fault was first seen, for those that are there now."""
         self._judge = DuplicateJudge()
+        self._missed_stops = MissedStops()
         self.rounds: list[Round] = []
         self.seen: Sequence[Host] = ()
         """The state of the hosts when they last settled."""
@@ -104,7 +106,8 @@ class Runner:
             return
         self.rounds.append(steps)
         is_disrupted = any(step.is_disruption for step in steps)
-        has_just_healed = time.monotonic() - self._healed_at < _RETURN_S
+        began = time.monotonic()
+        has_just_healed = began - self._healed_at < _RETURN_S
         before = self.seen
         stall = next((step for step in steps if step.is_stall), None)
         steps = tuple(step for step in steps if step is not stall)
@@ -113,6 +116,7 @@ class Runner:
             self._accept_shortages()
         self._judge.note_steps([step for step, result in zip(steps, results, strict=True) if not result])
         self.seen = self._settle(steps, before, _DISRUPTED_S if is_disrupted else _SETTLE_S)
+        self._missed_stops.note_round(steps, before, self.seen, time.monotonic())
         if stall:
             self._wait_for_full_mesh()
             self._check_reached(_LOST_AFTER_DISRUPTION)
@@ -128,6 +132,8 @@ class Runner:
             if not result or is_network_failure_expected(step, steps, before):
                 continue
             if has_just_healed and re.search("which still has the subnet|has only just returned", result):
+                continue
+            if self._missed_stops.excuses(result, began):
                 continue
             if not is_failure_expected(step, before, self.seen):
                 raise AssertionError(self._explain([f"refused without a reason: {result}"]))

@@ -1,0 +1,43 @@
+"""Excuses a refusal of `weave network rm` that docs/reference/networks.md allows.
+
+A plugin that stops together with a network's last container misses its end, and reports the network as used
+for up to two minutes.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Final
+
+from tests.lab.addresses.consistency import Host
+from tests.lab.addresses.random_steps import Round
+
+_NOTICED_AFTER_S: Final = 120.0
+_STOPS_PLUGIN: Final = re.compile(r"-engine|reboot|copy|relaunch|lose-volume|expire-|weave stop|weaveplugin")
+_REFUSAL: Final = re.compile(r"network (\S+) has containers on (.+)")
+
+
+class MissedStops:
+    def __init__(self) -> None:
+        self._missed_at: dict[tuple[str, str], float] = {}
+        """By host and network."""
+
+    def note_round(self, steps: Round, before: Sequence[Host], after: Sequence[Host], now: float) -> None:
+        for step in steps:
+            if step.is_disruption and _STOPS_PLUGIN.search(step.command):
+                old, new = before[step.host - 1], after[step.host - 1]
+                for network in _list_used_networks(old) - _list_used_networks(new):
+                    self._missed_at[old.name, network] = now
+
+    def excuses(self, error: str, now: float) -> bool:
+        """Whether the error names only hosts whose plugin may have missed a stop on that network."""
+        if not (refusal := _REFUSAL.search(error)):
+            return False
+        network, hosts = refusal.groups()
+        recent = {key for key, missed_at in self._missed_at.items() if now - missed_at < _NOTICED_AFTER_S}
+        return all((host, network) in recent for host in hosts.split(", "))
+
+
+def _list_used_networks(host: Host) -> set[str]:
+    return {endpoint.network for container in host.containers for endpoint in container.endpoints}
