@@ -29,12 +29,14 @@ Pairs = Iterator[tuple[str, str]]
 
 
 class Aliases:
-    def __init__(self, snapshot: dict[str, Sections]) -> None:
+    def __init__(self, snapshot: dict[str, Sections], viewer: str) -> None:
+        """viewer: the host whose device names count. They contain a PID, which another host may have too."""
         self._names: dict[str, str] = {}
         for title, sections in snapshot.items():
             host = title.split()[0]
             for value, name in _list_values(sections):
-                self._names.setdefault(value, f"<{host} {name}>")
+                if host == viewer or not value.startswith("veth"):
+                    self._names.setdefault(value, f"<{host} {name}>")
 
     def apply(self, text: str) -> str:
         return _TOKEN.sub(lambda match: self._names.get(match[0], match[0]), text)

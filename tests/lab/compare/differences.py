@@ -27,9 +27,9 @@ def list_differences(old: dict[str, Sections], new: dict[str, Sections]) -> list
 
 def normalize(snapshot: dict[str, Sections]) -> dict[str, list[str]]:
     """The lines of each section, by host and title."""
-    aliases = Aliases(snapshot)
     normalized = {}
     for host, sections in snapshot.items():
+        aliases = Aliases(snapshot, host.split()[0])
         for title, section in sections.items():
             title = _mask("", aliases.apply(title))
             lines = _flatten(section, f"{title} ", aliases)

@@ -46,6 +46,12 @@ def test_ids_addresses_and_device_names_follow_their_owners():
     assert list_differences(record(1), record(2)) == []
 
 
+def test_two_hosts_may_have_the_same_device_name():
+    old, new = (make_host(1) | {"host2": make_host(3)["host1"]} for _ in range(2))
+    new["host2"]["devices"][0]["ifname"] = "vethwl11"
+    assert list_differences(old, new) == []
+
+
 def test_the_address_of_another_container_is_a_difference():
     old, new = make_host(1, iptables="-s 10.32.0.11\n"), make_host(2, iptables="-s 10.32.0.22\n")
     assert list_differences(old, new) == [
