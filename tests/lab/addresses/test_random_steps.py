@@ -147,8 +147,8 @@ def check_unobserved_container(runner, host1):
     """A container that ran only between two observations keeps its address."""
     runner.run(*parse_rounds("host1$ docker rm a1\n& host2$ docker rm -f b2"))
     kept = run_on(host1, "a1", "weave")
-    expire, start, stop = parse_rounds("host1! expire-off\nhost1$ docker start a1\nhost1$ docker stop a1")
-    runner.run(expire)
+    reboot, start, stop = parse_rounds("host1! reboot\nhost1$ docker start a1\nhost1$ docker stop a1")
+    runner.run(reboot)
     assert runner.seen[0].unexplained == {kept}
     assert "leftover address" not in list_broken_rules(runner)
     runner.run(start)
