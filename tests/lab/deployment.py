@@ -199,14 +199,21 @@ class Deployment:
     def _run_isolated(self, host: LabHost) -> Container:
         until(lambda: NETWORK in networks(host), 30, f"{host.name} has network {NETWORK}")
         aliases = f"--network-alias {ALIAS} --network-alias {ALIAS}{host.number}"
-        dns_args = self._dns_args
-        if self.config.network == "internal":
-            pools = json.loads(host.run(f"docker network inspect {NETWORK}"))[0]["IPAM"]["Config"]
-            (subnet,) = (pool["Subnet"] for pool in pools if ":" not in pool["Subnet"])
-            dns_args = f"--dns={subnet.partition('/')[0]}"
+        dns_args = self._prepare_internal_dns(host) if self.config.network == "internal" else self._dns_args
         return self.run_container(
             host, f"db{host.number}", f"--net={NETWORK} {aliases} {_LINK_LOCAL} {dns_args}"
         )
+
+    def _prepare_internal_dns(self, host: LabHost) -> str:
+        """Return the options that docs/reference/networks.md gives for DNS on an internal network."""
+        pools = json.loads(host.run(f"docker network inspect {NETWORK}"))[0]["IPAM"]["Config"]
+        (subnet,) = (pool["Subnet"] for pool in pools if ":" not in pool["Subnet"])
+        server = subnet.partition("/")[0]
+        if self.config.engine != "20.10":
+            return f"--dns={server}"
+        # Debian's build forwards no queries from an internal network.
+        host.run(f"echo nameserver {server} >/tmp/resolv.conf")
+        return f"--dns={server} -v /tmp/resolv.conf:/etc/resolv.conf:ro"
 
     def run_container(self, host: LabHost, name: str, options: str) -> Container:
         docker = "docker $(weave config)" if self.config.attach == "proxy" else "docker"
