@@ -80,6 +80,8 @@ class PluginRegistrar(Registrar):
         self._networks: dict[str, LocalSubnets] = {}
         self._owned: Mapping[str, Sequence[Cidr]] | None = None
         """Addresses by container; cached during a full comparison."""
+        self._is_owned_known = False
+        """False if the request for them failed. Attached containers then keep their names."""
         self._gap_ends_at = float("-inf")
         self._services: frozenset[ComposeService] | None = None
         """What the router has; None if that is unknown."""
@@ -149,10 +151,11 @@ class PluginRegistrar(Registrar):
         self._networks = await self._docker.call(list_scopes, self._drivers)
         self._owned = None
         owned = await self._read_owned()
+        owners = owned if self._is_owned_known else self._names
         return [
             container_id
             for container_id, listed in running.items()
-            if container_id in owned or any(entry.network_id in self._networks for entry in listed.endpoints)
+            if container_id in owners or any(entry.network_id in self._networks for entry in listed.endpoints)
         ]
 
     async def _find_wanted(self, container: RunningContainer, domain: str) -> Set[DnsName]:
@@ -163,24 +166,30 @@ class PluginRegistrar(Registrar):
             if is_link_present(host_link(endpoint.id)):
                 names |= make_endpoint_names(container, endpoint, self._networks, domain)
         if is_link_present(attached := f"{HOST_LINK_PREFIX}{container.pid}"):  # from `weave attach`
-            owned = (await self._read_owned()).get(container.id, ())
-            if on_interface := read_peer_addresses(attached):  # old kernels do not list them
-                # `weave detach` releases an address only after it has removed its names.
-                detached = list_unused(owned, on_interface)
-                owned = [cidr for cidr in owned if cidr not in detached]
-            for cidr in (*owned, *list_derived_addresses(on_interface, owned)):
+            for cidr in await self._list_attached(container.id, attached):
                 names |= make_names(container, cidr.address, domain)
         return names
 
+    async def _list_attached(self, container_id: str, device: str) -> list[Cidr]:
+        """The addresses from `weave attach` that should have names."""
+        owned = (await self._read_owned()).get(container_id, ())
+        on_interface = read_peer_addresses(device)  # old kernels do not list them
+        if not self._is_owned_known:
+            named = {name.address for name in self._names.get(container_id, ())}
+            return [cidr for cidr in on_interface if cidr.address in named]
+        if on_interface:
+            # `weave detach` releases an address only after it has removed its names.
+            detached = list_unused(owned, on_interface)
+            owned = [cidr for cidr in owned if cidr not in detached]
+        return [*owned, *list_derived_addresses(on_interface, owned)]
+
     async def _read_owned(self) -> Mapping[str, Sequence[Cidr]]:
         if self._owned is None:
-            # If the request fails, attached containers must keep their names.
-            self._owned = {
-                container_id: [_make_host_route(name.address) for name in names]
-                for container_id, names in self._names.items()
-            }
+            self._owned = {}
+            self._is_owned_known = False
             with self._monitor.logging_failure("list the addresses of containers"):
                 self._owned = await self._router.list_owned()
+                self._is_owned_known = True
         return self._owned
 
     def _remember(self, container_id: str, names: Set[DnsName]) -> None:
@@ -235,8 +244,5 @@ def _find_local_subnet(address: int, scope: LocalSubnets, *, is_fixed: bool) -> 
     if isinstance(scope, Uncoordinated):
         subnets = () if is_fixed else scope.subnets
         return next((subnet for subnet in subnets if address in subnet.network), None)
-    return next((subnet for subnet in scope if address in subnet.network), _make_host_route(address))
-
-
-def _make_host_route(address: int) -> Cidr:
-    return Cidr6(address, 128) if is_address6(address) else Cidr(address, 32)
+    host_route = Cidr6(address, 128) if is_address6(address) else Cidr(address, 32)
+    return next((subnet for subnet in scope if address in subnet.network), host_route)

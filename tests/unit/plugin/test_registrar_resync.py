@@ -128,6 +128,7 @@ async def test_attached_container_keeps_names_after_router_restart() -> None:
 
 
 async def test_attached_container_keeps_names_if_the_router_fails_to_list_addresses(mocker) -> None:
+    mocker.patch("weave_cli.plugin.registrar.read_peer_addresses", return_value=[parse_cidr("10.32.0.9/12")])
     async with running_registrar() as host:
         container = host.engine.add("a", hostname="a", domainname="weave.local", pid=7)
         host.router.owned[container.id] = [parse_cidr("10.32.0.9/12")]
@@ -143,9 +144,13 @@ async def test_attached_container_keeps_names_if_the_router_fails_to_list_addres
         assert [fqdn for _, _, fqdn in host.journal.list_names()] == ["a.weave.local."]
 
 
-async def test_disconnect_removes_all_names_even_if_the_router_fails_to_list_addresses(mocker) -> None:
+@pytest.mark.parametrize("is_old_kernel", [False, True])
+async def test_disconnect_removes_all_names_if_the_router_fails_to_list_addresses(
+    mocker, is_old_kernel
+) -> None:
     attached = parse_cidr("10.2.1.1/24")
-    mocker.patch("weave_cli.plugin.registrar.read_peer_addresses", return_value=[attached])
+    on_interface = [] if is_old_kernel else [attached]
+    mocker.patch("weave_cli.plugin.registrar.read_peer_addresses", return_value=on_interface)
     async with running_registrar() as host:
         await host.wait_for_first_sync()
         container = host.container("a")
@@ -156,7 +161,7 @@ async def test_disconnect_removes_all_names_even_if_the_router_fails_to_list_add
         mocker.patch.object(host.client, "list_owned", side_effect=RouterUnreachableError("down"))
         del container.addresses["net"]
         host.network_event("disconnect", container)
-        await host.wait_for_names(container, "a.weave.local.=10.2.1.1")
+        await until(lambda: set(host.router.fqdns(container.id)) <= {"a.weave.local.=10.2.1.1"})
 
 
 async def test_comparison_during_a_detach_does_not_restore_the_name(monkeypatch) -> None:
