@@ -13,7 +13,8 @@ from typing import Final
 from tests.lab.addresses.consistency import Host
 from tests.lab.addresses.random_steps import Round
 
-_NOTICED_AFTER_S: Final = 120.0
+#: The two minutes are two reconciliations, which take only 24 s in the random steps.
+_NOTICED_AFTER_S: Final = 40.0
 _STOPS_PLUGIN: Final = re.compile(r"-engine|reboot|copy|relaunch|lose-volume|expire-|weave stop|weaveplugin")
 _REFUSAL: Final = re.compile(r"network (\S+) has containers on (.+)")
 
@@ -26,9 +27,13 @@ class MissedStops:
     def note_round(self, steps: Round, before: Sequence[Host], after: Sequence[Host], now: float) -> None:
         for step in steps:
             if step.is_disruption and _STOPS_PLUGIN.search(step.command):
-                old, new = before[step.host - 1], after[step.host - 1]
-                for network in _list_used_networks(old) - _list_used_networks(new):
-                    self._missed_at[old.name, network] = now
+                host = before[step.host - 1]
+                runs = (other for other in steps if other.host == step.host and "docker run" in other.command)
+                for network in _list_used_networks(host) | {run.network for run in runs}:
+                    self._missed_at[host.name, network] = now
+        for host in after:
+            for network in _list_used_networks(host):
+                self._missed_at.pop((host.name, network), None)
 
     def excuses(self, error: str, now: float) -> bool:
         """Whether the error names only hosts whose plugin may have missed a stop on that network."""

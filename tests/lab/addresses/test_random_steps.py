@@ -126,6 +126,12 @@ host3$ docker stop b3 && docker rename b3 b3-old && \
 docker run -d --init --name b3 --net weave busybox sleep 1d
 host3$ docker rm -f b3
 """
+#: The plugin misses the container's end, so the removal may be refused at first.
+_STOP_MISSED = """
+host3$ docker run -d --init --rm --name x3 --net blog busybox sleep 1d
+host3! kill-engine
+host3$ weave network rm blog
+"""
 
 
 @pytest.mark.night
@@ -136,6 +142,8 @@ def test_rare_sequences_that_random_steps_have_found(runner, three_hosts):
     check_unobserved_container(runner, three_hosts[0])
     check_unavoidable_duplicate(runner, three_hosts[1])
     check_backup_of_removed_container(runner, three_hosts[2])
+    for steps in parse_rounds(_STOP_MISSED):
+        runner.run(steps)
     runner.finish()
 
 
