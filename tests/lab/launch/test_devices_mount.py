@@ -37,6 +37,8 @@ def test_only_an_encrypting_router_gets_the_mount(host):
     run(host, "weave reset")
     _launch_encrypted(host)
     assert _can_container_tune(host)
+    run(host, "weave relaunch --recreate router")
+    assert _can_container_tune(host)
 
 
 def test_launch_works_if_the_mount_is_refused(spare_host):
