@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from typing import Final
 
 from weave_cli.base.clock import read_steady
@@ -15,9 +15,9 @@ from weave_cli.base.errors import DockerError, StoreError, describe_error
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_networks_using
 from weave_cli.engine.client import Docker
-from weave_cli.engine.facts import read_networks
+from weave_cli.engine.facts import Facts, read_networks
 from weave_cli.engine.inspections import SHORT_WAIT_S
-from weave_cli.engine.lookup import inspect_rows, list_container_rows
+from weave_cli.engine.lookup import Inspected, inspect_rows, list_container_rows
 from weave_cli.engine.recovery import take_fingerprint
 from weave_cli.plugin.journal import Journal
 
@@ -39,13 +39,24 @@ async def save_fingerprints(docker: AsyncDockerClient, journal: Journal, drivers
         return
     try:
         async with asyncio.timeout(2 * _LIMIT_S):
-            fingerprints = await docker.call(_take_all, drivers, read_steady() + _LIMIT_S)
-        journal.save_fact(_JOURNAL_KEY, " ".join(fingerprints))
+            details, busy = await docker.call(_inspect_all, drivers, read_steady() + _LIMIT_S)
+            _save(journal, details)
+            # Docker locks a container while it stops, which is often at the same time as the plugin.
+            while busy:
+                await asyncio.sleep(SHORT_WAIT_S)
+                unlocked, busy = await docker.call(inspect_rows, busy, limit_s=SHORT_WAIT_S)
+                if unlocked:
+                    details += unlocked
+                    _save(journal, details)
     except (DockerError, StoreError, TimeoutError) as error:
-        log.info("could not record the settings of the containers: %s", describe_error(error))
+        log.info("could not record the settings of all containers: %s", describe_error(error))
 
 
-def _take_all(client: Docker, drivers: Collection[str], deadline: float) -> list[str]:
+def _save(journal: Journal, containers: Iterable[Facts]) -> None:
+    journal.save_fact(_JOURNAL_KEY, " ".join(map(take_fingerprint, containers)))
+
+
+def _inspect_all(client: Docker, drivers: Collection[str], deadline: float) -> Inspected:
     """Cover the containers on our networks or in another's namespace, and running ones first."""
     ours = {network.id for network in list_networks_using(client, drivers)}
     rows = []
@@ -53,9 +64,10 @@ def _take_all(client: Docker, drivers: Collection[str], deadline: float) -> list
         joined = {entry.get("NetworkID") for entry in read_networks(row).values()}
         if not joined or joined & ours:
             rows.append(row)
-    fingerprints: list[str] = []
+    inspected = Inspected([], [])
     while rows and read_steady() <= deadline:
-        inspected = inspect_rows(client, rows[:_BATCH_SIZE], limit_s=SHORT_WAIT_S)
-        fingerprints += map(take_fingerprint, inspected.details)
+        batch = inspect_rows(client, rows[:_BATCH_SIZE], limit_s=SHORT_WAIT_S)
+        inspected.details.extend(batch.details)
+        inspected.busy.extend(batch.busy)
         del rows[:_BATCH_SIZE]
-    return fingerprints
+    return inspected
