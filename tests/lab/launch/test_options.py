@@ -33,8 +33,8 @@ def test_a_launch_waits_for_its_peer_on_the_given_port_and_uses_the_given_names(
     assert one.run(f"{launch}. --wait", timeout=LIMIT_S) == ""
 
     def measure_link():
-        (link,) = json.loads(one.run("weave status topology -o json"))["data"]["links"]
-        return link.get("roundTripMs")
+        links = json.loads(one.run("weave status topology -o json"))["data"]["links"]
+        return len(links) == 1 and links[0].get("roundTripMs")
 
     until(measure_link, 90, "the second router kept retrying")
     assert "(second)" in one.run("weave status peers")
