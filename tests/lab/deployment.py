@@ -49,7 +49,7 @@ def list_addresses(namespace: Namespace) -> list[Address]:
     output = subprocess.check_output(["nsenter", f"--net={namespace.path}", "ip", "-j", "address"])
     return [
         Address(link["ifname"], entry["local"], link["mtu"])
-        for link in json.loads(output)
+        for link in json.loads(output.decode(errors="replace"))  # device names need not be UTF-8
         for entry in link["addr_info"]
         if link["ifname"] != "lo"
     ]
