@@ -24,9 +24,12 @@ _LINUX_ONLY = {
 }
 
 
-def _hide_proc(event: str, arguments: tuple) -> None:
+def _hide_host(event: str, arguments: tuple) -> None:
     if event in ("open", "os.listdir", "os.scandir") and str(arguments[0]).startswith(("/proc", "/sys/")):
         raise FileNotFoundError(2, "No such file or directory", arguments[0])
+    # The daemons run on Linux only, so a Mac has none of their sockets.
+    if event == "socket.connect" and str(arguments[1]).startswith("/run/weave/"):
+        raise FileNotFoundError(2, "No such file or directory", arguments[1])
 
 
 if __name__ == "__main__":
@@ -37,5 +40,5 @@ if __name__ == "__main__":
     platform.system = lambda: "Darwin"
     sys.modules["pyroute2"] = None  # its import fails
     sys.modules["_scproxy"] = types.SimpleNamespace(_get_proxy_settings=dict, _get_proxies=dict)  # for urllib
-    sys.addaudithook(_hide_proc)
+    sys.addaudithook(_hide_host)
     runpy.run_module("weave_cli", run_name="__main__")

@@ -83,7 +83,8 @@ def test_a_macos_client_controls_a_remote_host(host: LabHost) -> None:
         host.run(f"{weave} setup")
         host.run(f"{weave} launch --password-file -", stdin="corr3ct-h0rse", timeout=180)
         assert "Encryption: enabled" in host.run(f"{weave} status")
-        assert json.loads(host.sh(f"{weave} doctor -o json").stdout)["kind"] == "Findings"
+        doctor = host.sh(f"{weave} doctor -o json")
+        assert json.loads(doctor.stdout)["kind"] == "Findings", str(doctor)
         host.run(f"{weave} version")
         container = host.run(f"{weave} run --init busybox sleep 1d")
         assert container[:12] in host.run(f"{weave} ps")
