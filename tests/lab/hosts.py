@@ -91,10 +91,12 @@ class LabHost:
 
     def entry(self) -> list[str]:
         """The prefix that runs a command on this host."""
+        self._touched = True
         return self._box.entry()
 
     def outside(self, path: str) -> Path:
         """Translate a host path, including sockets and /proc, to a path on this machine."""
+        self._touched = True
         return self._box.outside(path)
 
     def enter_also(self, process: int, child: subprocess.Popen[bytes]) -> None:
@@ -122,9 +124,8 @@ class LabHost:
 
         Kills the command and raises CommandError after `timeout` seconds.
         """
-        self._touched = True
         env = self._env | used_host.VARIABLES if self._operators_things else self._env
-        return run_shell(self._box.entry(), self.name, command, env=env, timeout=timeout, stdin=stdin)
+        return run_shell(self.entry(), self.name, command, env=env, timeout=timeout, stdin=stdin)
 
     def run(self, command: str, *, timeout: float = 60, stdin: str = "") -> str:
         """Run a command that must succeed and return its stdout, right-stripped. Raises CommandError."""
@@ -135,7 +136,6 @@ class LabHost:
 
     def terminal(self, command: str) -> Terminal:
         """Run a command on a pseudo-terminal, for interactive use."""
-        self._touched = True
         return Terminal([*self.entry(), "bash", "-c", command], self._env)
 
     def start_engine(self, *options: str, **variables: str) -> None:

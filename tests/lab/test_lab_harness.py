@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import subprocess
 import sys
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
-from tests.lab import engines
+from tests.lab import cleanup, engines
 from tests.lab.checks import until
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.matrix import on_engines
@@ -53,6 +54,14 @@ def test_changes_to_the_operators_things_are_noticed(host: LabHost) -> None:
     host.run("docker network rm weave_default && docker volume rm weave_data")
     with pytest.raises(AssertionError, match=r"-j DROP.*container.*table 77.*notes.*network weave_default"):
         host.check_operators_things()
+
+
+def test_a_host_is_cleaned_after_a_test_that_ran_no_command(host: LabHost) -> None:
+    assert host.clean() is None  # the fixture may have run commands
+    with closing(cleanup.connect(host)) as docker:
+        docker.create_container("busybox")
+        assert host.clean() is None
+        assert cleanup.list_containers(docker) == []
 
 
 def test_an_engine_may_be_in_a_directory() -> None:
