@@ -1,6 +1,7 @@
 """Containers that `docker cp` has locked stop no command and no other container, and lose nothing."""
 
 import json
+from concurrent.futures import ThreadPoolExecutor
 
 from tests.lab.checks import resolves, until
 from tests.lab.discovery.discovery_client import list_containers, wait_for_containers
@@ -62,6 +63,22 @@ def test_locked_containers_affect_no_others_and_lose_nothing(spare_host):
         assert is_locked(host, "attached")
     until(lambda: {"hand", "main"} <= list_names(host), 30, "all names are back")
     assert container_id in json.dumps(ask_router(host, "/ip"))
+
+
+def test_a_relaunch_reconnects_a_locked_container_to_the_recreated_network(spare_host):
+    host = spare_host
+    host.run("weave launch --proxy=false")
+    for name in ("idle", "copied"):
+        start(host, name, "--net=weave")
+    host.run("docker stop idle copied")
+    read_network = "docker inspect -f '{{.NetworkSettings.Networks.weave.NetworkID}}' idle"
+    old_network = host.run(read_network)
+    with ThreadPoolExecutor() as pool, locked(host, "copied"):
+        relaunch = pool.submit(host.run, "weave relaunch --ipv6 && docker start idle copied", timeout=180)
+        until(
+            lambda: host.sh(read_network).stdout.strip() != old_network, 120, "the other one is reconnected"
+        )
+    assert relaunch.result().split()[-2:] == ["idle", "copied"]
 
 
 def check_restart(host, command):

@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
+import time
+from typing import Final
+
 from weave_cli.attach.bridge import warn_about_ipv6_filter
+from weave_cli.base.busy_containers import collect_busy
+from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError
 from weave_cli.base.names import MESH_DRIVER, MULTICAST_OPTION
@@ -12,10 +17,13 @@ from weave_cli.deploy.observation import read_default_networks
 from weave_cli.engine import networks
 from weave_cli.engine.client import Docker
 from weave_cli.engine.docker_network import DockerNetwork
-from weave_cli.engine.recovery import list_disconnected, reconnect
+from weave_cli.engine.recovery import DisconnectedContainer, list_disconnected, reconnect
 from weave_cli.lifecycle.operations.gateway_bridge import ensure_gateway_ipv6, ensure_gateway_settings
 from weave_cli.lifecycle.session import LaunchSession, Session
 from weave_cli.router_api.sync import RouterClient
+
+_LOCK_LIMIT_S: Final = 60.0
+_POLL_S: Final = 1.0
 
 
 def update_network(session: LaunchSession) -> None:
@@ -51,11 +59,37 @@ def _create(client: Docker, name: str, spec: NetworkSpec, reporter: Reporter) ->
         name=name, driver=MESH_DRIVER, subnet=spec.subnet, subnet6=spec.subnet6, options=options
     )
     networks.create_network(client, network)
-    for container in list(list_disconnected(client, name)):
-        try:
-            reconnect(client, container, name)
-        except DockerError as error:
-            reporter.notice(f"WARNING: {error.message}\nTo reconnect it: {container.connect_command(name)}")
+    _reconnect_all(client, name, reporter)
+
+
+def _reconnect_all(client: Docker, network: str, reporter: Reporter) -> None:
+    """Also wait for busy containers, because the plugin would not look at them until its next start."""
+    deadline = read_steady() + _LOCK_LIMIT_S
+    tried: set[str] = set()
+    while True:
+        with collect_busy() as busy:
+            containers = [entry for entry in list_disconnected(client, network) if entry.id not in tried]
+        for container in containers:
+            tried.add(container.id)
+            _reconnect_or_warn(client, container, network, reporter)
+        if not busy or read_steady() > deadline:
+            break
+        reporter.progress(f"waiting for Docker to unlock {', '.join(busy.values())}")
+        time.sleep(_POLL_S)
+    for name in busy.values():
+        reporter.notice(
+            f"WARNING: Docker has locked container {name}, so it is not on the new network {network}."
+            "\nTo reconnect it: weave relaunch --recreate plugin"
+        )
+
+
+def _reconnect_or_warn(
+    client: Docker, container: DisconnectedContainer, network: str, reporter: Reporter
+) -> None:
+    try:
+        reconnect(client, container, network)
+    except DockerError as error:
+        reporter.notice(f"WARNING: {error.message}\nTo reconnect it: {container.connect_command(network)}")
 
 
 def remove_old_network(session: Session, name: str) -> None:
