@@ -35,6 +35,7 @@ class FakeContainer:
     created_at: float = 0.0
     finished_at: str = "0001-01-01T00:00:00Z"
     hosts_path: str = ""
+    stop_signal: str = ""
     stop_timeout_s: int | None = None
     addresses: dict[str, str] = field(default_factory=dict)
     """Its address by network ID; shown only while it has endpoints."""
@@ -97,6 +98,7 @@ class FakeContainer:
                 "Labels": self.labels,
                 "Cmd": self.command,
                 "Entrypoint": list(self.entrypoint) or None,
+                "StopSignal": self.stop_signal,
             },
             "HostConfig": {"NetworkMode": "default", "Links": None, **self.host_config},
             "NetworkSettings": self._network_settings(),

@@ -20,6 +20,8 @@ from weave_cli.engine.lookup import inspect_rows, list_container_rows
 #: Docker reports the next signal of one command within this time. The docker CLI stops 50 containers at a
 #: time, so it also sends signals after a container has exited.
 QUIET_S: Final = 1.0
+#: A busy container's stop signal is unknown, so any signal within this time may have been that one.
+_RECENT_S: Final = 75.0
 
 
 class StoppingContainers:
@@ -63,4 +65,10 @@ class StoppingContainers:
                     container, read_steady()
                 ):
                     self._stopping.add(container.id)
+            since = read_steady() - _RECENT_S
+            busy_ids = [row["Id"] for row in inspected.busy]
+            undecided = [key for key in busy_ids if self._signals.has_signal_since(key, since)]
+            if undecided:
+                self._signalled.update(undecided)
+                return True
         return bool(self._stopping) or read_steady() < self._exited_at + QUIET_S

@@ -1,11 +1,12 @@
 """The plugin outlasts the containers that are stopped together with it, and no others."""
 
 import asyncio
-from signal import SIGHUP, SIGTERM
+from signal import SIGHUP, SIGINT, SIGTERM
 
 import pytest
 
 from tests.fakes.docker_engine import FakeDocker, FakeEngine
+from tests.fakes.locks import locked
 from weave_cli.base.names import COMPONENT_LABEL
 from weave_cli.engine.events import ContainerEvent
 from weave_cli.plugin.journal import Journal
@@ -55,3 +56,22 @@ async def test_the_plugin_waits_for_a_stopping_container(journal, is_last):
     else:
         end_container()
     await asyncio.wait_for(task, 20)
+
+
+@pytest.mark.parametrize(
+    ("signal", "age_s", "while_locked", "afterwards"),
+    [(SIGINT, 0, True, True), (SIGHUP, 0, True, False), (SIGHUP, 3600, False, False)],
+)
+async def test_a_locked_container_may_have_its_own_stop_signal(
+    mocker, signal, age_s, while_locked, afterwards
+):
+    clock = mocker.patch("weave_cli.plugin.stopping_containers.read_steady", return_value=0)
+    engine = FakeEngine()
+    stopping = StoppingContainers(SubscribedDocker(engine))
+    db = engine.add("db", stop_signal="SIGINT")
+    stopping.on_event(ContainerEvent("kill", db.id, signal=signal))
+    clock.return_value = age_s
+    with locked(engine, "db"):
+        assert await stopping.is_stop_in_progress() == while_locked
+    mocker.patch("weave_cli.plugin.stopping_containers.SHORT_WAIT_S", 60)
+    assert await stopping.is_stop_in_progress() == afterwards

@@ -32,6 +32,10 @@ class StopSignals:
         elif event.action in ("start", "die", "destroy"):
             self._sent_at.pop(event.container_id, None)
 
+    def has_signal_since(self, container_id: str, since: float) -> bool:
+        """Whether the container got any signal after that time."""
+        return any(sent_at > since for sent_at in self._sent_at.get(container_id, {}).values())
+
     def time_left(self, container: RunningContainer, now: float) -> float:
         """Return for how many more seconds the container counts as stopping; 0 if it is not stopping."""
         sent_at = self._sent_at.get(container.id, {}).get(_parse_signal(container.stop_signal))
