@@ -67,6 +67,8 @@ RECONCILE_INTERVAL_S: Final = Timing().interval_s
 #: Journal key for whether the engine shares networks between hosts.
 _SHARING_KEY: Final = "engine shares networks"
 _ENGINE_LIMIT_S: Final = 1.0
+#: Fingerprints delay a stop by at most this time. Saving continues while other containers are stopping.
+_FINGERPRINTS_WAIT_S: Final = 4.0
 
 
 class Plugin:
@@ -150,8 +152,10 @@ class Plugin:
                 self._tasks.add(supervise("shared networks", self._shared.run))
             await stop.wait()
             log.info("stopping")
+            saving = asyncio.create_task(save_fingerprints(self._docker, self._journal, self._drivers))
+            self._tasks.add(saving)
             await asyncio.gather(
-                save_fingerprints(self._docker, self._journal, self._drivers),
+                asyncio.wait([saving], timeout=_FINGERPRINTS_WAIT_S),
                 drain_endpoints(self._journal, partial(is_docker_ending, self._docker, self._settings)),
             )
             if self._is_container and self._docker.away_s() == 0:

@@ -7,25 +7,23 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from typing import Final
 
-from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import DockerError, StoreError, describe_error
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_networks_using
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import Facts, read_networks
 from weave_cli.engine.inspections import SHORT_WAIT_S
-from weave_cli.engine.lookup import Inspected, inspect_rows, list_container_rows
+from weave_cli.engine.lookup import inspect_rows, list_container_rows
 from weave_cli.engine.recovery import take_fingerprint
 from weave_cli.plugin.journal import Journal
 
 log = logging.getLogger(__name__)
 
 _JOURNAL_KEY: Final = "container fingerprints"
-_LIMIT_S: Final = 2.0
-#: The time limit is checked after this many containers.
+#: The journal is written after this many containers.
 _BATCH_SIZE: Final = 20
 
 
@@ -34,40 +32,32 @@ def read_fingerprints(journal: Journal) -> frozenset[str]:
 
 
 async def save_fingerprints(docker: AsyncDockerClient, journal: Journal, drivers: Collection[str]) -> None:
-    """Call when the plugin is asked to stop."""
+    """Start when the plugin is asked to stop. It saves as it goes, so it can be cancelled at any time."""
     if docker.away_s() > 0:
         return
+    fingerprints: list[str] = []
+    busy: list[Facts] = []
     try:
-        async with asyncio.timeout(2 * _LIMIT_S):
-            details, busy = await docker.call(_inspect_all, drivers, read_steady() + _LIMIT_S)
-            _save(journal, details)
-            # Docker locks a container while it stops, which is often at the same time as the plugin.
-            while busy:
+        rows = await docker.call(_list_relevant, drivers)
+        # Docker locks a container while it stops, which is often at the same time as the plugin.
+        while batch := busy + rows[:_BATCH_SIZE]:
+            del rows[:_BATCH_SIZE]
+            details, busy = await docker.call(inspect_rows, batch, limit_s=SHORT_WAIT_S)
+            if details:
+                fingerprints += map(take_fingerprint, details)
+                journal.save_fact(_JOURNAL_KEY, " ".join(fingerprints))
+            else:
                 await asyncio.sleep(SHORT_WAIT_S)
-                unlocked, busy = await docker.call(inspect_rows, busy, limit_s=SHORT_WAIT_S)
-                if unlocked:
-                    details += unlocked
-                    _save(journal, details)
-    except (DockerError, StoreError, TimeoutError) as error:
+    except (DockerError, StoreError) as error:
         log.info("could not record the settings of all containers: %s", describe_error(error))
 
 
-def _save(journal: Journal, containers: Iterable[Facts]) -> None:
-    journal.save_fact(_JOURNAL_KEY, " ".join(map(take_fingerprint, containers)))
-
-
-def _inspect_all(client: Docker, drivers: Collection[str], deadline: float) -> Inspected:
-    """Cover the containers on our networks or in another's namespace, and running ones first."""
+def _list_relevant(client: Docker, drivers: Collection[str]) -> list[Facts]:
+    """List the containers on our networks or in another's namespace, and running ones first."""
     ours = {network.id for network in list_networks_using(client, drivers)}
-    rows = []
+    rows: list[Facts] = []
     for row in sorted(list_container_rows(client, all=True), key=lambda row: row.get("State") != "running"):
         joined = {entry.get("NetworkID") for entry in read_networks(row).values()}
         if not joined or joined & ours:
             rows.append(row)
-    inspected = Inspected([], [])
-    while rows and read_steady() <= deadline:
-        batch = inspect_rows(client, rows[:_BATCH_SIZE], limit_s=SHORT_WAIT_S)
-        inspected.details.extend(batch.details)
-        inspected.busy.extend(batch.busy)
-        del rows[:_BATCH_SIZE]
-    return inspected
+    return rows

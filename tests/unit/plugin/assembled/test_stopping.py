@@ -1,11 +1,14 @@
 """When the plugin exits, and what it leaves."""
 
 import asyncio
+from contextlib import closing
 
 import pytest
 
 from tests.fakes.docker_commands import send_request
 from weave_cli.base.errors import HostError
+from weave_cli.plugin.journal import Journal
+from weave_cli.plugin.recovery.fingerprints import read_fingerprints
 
 
 def list_sockets(host):
@@ -34,6 +37,30 @@ def test_the_plugin_outlasts_a_container_that_is_stopped_with_it(host):
     host.wait(1)
     assert not host.plugin.is_running
     assert host.kernel.list_ports() == []
+
+
+def test_fingerprints_are_saved_for_as_long_as_containers_are_stopping(host):
+    host.launch()
+    for name in ("web", "busy"):
+        host.docker.run(name)
+    host.engine.slow_to_stop.add("web")
+    stopping = host.loop.create_task(host.docker.send("POST", "/containers/web/stop"))
+    with host.engine.locked("busy"):
+        host.plugin.terminate()
+        host.wait(6)
+    host.complete(stopping)
+    host.plugin.stop()
+    with closing(Journal(host.root / "state/plugin.db")) as journal:
+        assert len(read_fingerprints(journal)) == 2
+
+
+def test_a_locked_container_does_not_keep_the_plugin_running(host):
+    host.launch()
+    host.docker.run("busy")
+    with host.engine.locked("busy"):
+        host.plugin.terminate()
+        host.wait(6)
+        assert not host.plugin.is_running
 
 
 def test_a_stopped_plugin_has_finished_its_work_and_does_no_more(host, caplog):

@@ -12,7 +12,6 @@ from weave_cli.plugin.recovery.fingerprints import read_fingerprints, save_finge
 
 async def test_a_stopping_container_is_recorded_next_to_one_that_stays_locked(tmp_path, mocker):
     mocker.patch.object(FakeDocker, "away_s", return_value=0)
-    mocker.patch("weave_cli.plugin.recovery.fingerprints._LIMIT_S", 60)
     engine = FakeEngine()
     engine.add_network_row("net", "weavemesh")
     for number, name in enumerate(("idle", "stopping", "copied"), 1):
