@@ -27,7 +27,7 @@ from weave_cli.base.names import (
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.plugin_options import PluginOptions
 from weave_cli.daemon.supervision import supervise
-from weave_cli.daemon.tasks import cancel
+from weave_cli.daemon.tasks import Tasks, cancel
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.client import read_engine_facts
 from weave_cli.engine.events import Event
@@ -152,7 +152,8 @@ class Plugin:
                 self._tasks.add(supervise("shared networks", self._shared.run))
             await stop.wait()
             log.info("stopping")
-            saving = asyncio.create_task(save_fingerprints(self._docker, self._journal, self._drivers))
+            final_tasks = Tasks("cannot record the settings of the containers")
+            saving = final_tasks.start(save_fingerprints(self._docker, self._journal, self._drivers))
             self._tasks.add(saving)
             await asyncio.gather(
                 asyncio.wait([saving], timeout=_FINGERPRINTS_WAIT_S),
