@@ -64,14 +64,14 @@ class Host:
 
     async def wait_for_queue(self) -> None:
         """Wait until the registrar has finished all work that is queued now."""
-        is_done = asyncio.Event()
+        has_inspections = asyncio.get_running_loop().create_future()
 
         async def finish() -> None:
-            is_done.set()
+            # Once the caller resumes, their work may have left the queue without being finished.
+            has_inspections.set_result(bool(self.registrar._queue.inspecting))
 
         self.registrar._queue.put_nowait(finish)
-        await is_done.wait()
-        if self.registrar._queue.inspecting:
+        if await has_inspections:
             await self.wait_for_queue()
 
     async def wait_for_names(self, container: FakeContainer, *names: str) -> None:
