@@ -66,21 +66,25 @@ def _reconnect_all(client: Docker, network: str, reporter: Reporter) -> None:
     """Also wait for busy containers, because the plugin would not look at them until its next start."""
     deadline = read_steady() + _LOCK_LIMIT_S
     tried: set[str] = set()
-    while True:
-        with collect_busy() as busy:
-            containers = [entry for entry in list_disconnected(client, network) if entry.id not in tried]
-        for container in containers:
-            tried.add(container.id)
-            _reconnect_or_warn(client, container, network, reporter)
-        if not busy or read_steady() > deadline:
-            break
-        reporter.progress(f"waiting for Docker to unlock {', '.join(busy.values())}")
-        time.sleep(_POLL_S)
-    for name in busy.values():
-        reporter.notice(
-            f"WARNING: Docker has locked container {name}, so it is not on the new network {network}."
-            "\nTo reconnect it: weave relaunch --recreate plugin"
-        )
+    busy: dict[str, str] = {}
+    try:
+        while True:
+            with collect_busy() as skipped:
+                found = [entry for entry in list_disconnected(client, network) if entry.id not in tried]
+            busy = skipped
+            for container in found:
+                tried.add(container.id)
+                _reconnect_or_warn(client, container, network, reporter)
+            if not busy or read_steady() > deadline:
+                break
+            reporter.progress(f"waiting for Docker to unlock {', '.join(busy.values())}")
+            time.sleep(_POLL_S)
+    finally:  # a user who interrupts the wait needs the remedy too
+        for name in busy.values():
+            reporter.notice(
+                f"WARNING: Docker has locked container {name}, so it is not on the new network {network}."
+                "\nTo reconnect it: weave relaunch --recreate plugin"
+            )
 
 
 def _reconnect_or_warn(
