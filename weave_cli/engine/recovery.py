@@ -258,6 +258,8 @@ def list_disconnected(client: Docker, network: str) -> Iterator[DisconnectedCont
         if is_lost or is_disconnected:
             lost[row["Id"]] = is_lost
     for details in inspect_rows(client, (row for row in rows if row["Id"] in lost)).details:
+        if network not in read_networks(details):
+            continue  # a command and the plugin may be reconnecting it at the same time
         yield DisconnectedContainer(
             id=details["Id"],
             name=details["Name"].removeprefix("/"),

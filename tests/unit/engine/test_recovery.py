@@ -119,6 +119,13 @@ def disconnected(api: FakeDockerApi, **variables: str) -> list[DisconnectedConta
 REMOVED = {"NetworkID": "a" * 64, "IPAMConfig": {"IPv4Address": "10.32.0.7", "IPv6Address": "fd00::7"}}
 
 
+def test_a_container_that_leaves_the_network_after_the_listing_is_skipped(api: FakeDockerApi) -> None:
+    details = add_stopped(api, "1.44", "weave", REMOVED)
+    assert len(disconnected(api)) == 1
+    api.responses[_INSPECT] = {**details, "NetworkSettings": {"Networks": {}}}
+    assert disconnected(api) == []
+
+
 @pytest.mark.parametrize(("version", "passes_mac"), [("1.41", False), ("1.44", True), ("1.52", True)])
 def test_endpoint_settings_are_preserved(api: FakeDockerApi, version: str, passes_mac: bool) -> None:
     """Before Docker 25 the container keeps its MAC address; later it is read from the container."""
