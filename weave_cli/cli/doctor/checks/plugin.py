@@ -68,15 +68,7 @@ def check_plugin(context: CheckContext) -> Iterator[Finding]:
             fix=format_restart(plugin),
         )
     for network in plugin_networks:
-        for container in list_disconnected(client, network.name):
-            if container.is_lost:
-                yield warning(
-                    "plugin.lost-container",
-                    f"container {container.name} refers to the ID of an earlier network {network.name},"
-                    " which was removed",
-                    why="Docker cannot start it any more",
-                    fix=f"# recreate it with --network={quote_word(network.name)}",
-                )
+        yield from _check_disconnected(context, network.name, is_default=network.name == default)
     for network in plugin_networks:
         for endpoint in (entry.name for entry in network.attached if entry.id.startswith("ep-")):
             yield warning(
@@ -85,6 +77,28 @@ def check_plugin(context: CheckContext) -> Iterator[Finding]:
                 why="its name and address stay in use, and the network cannot be removed",
                 fix=f"docker network disconnect -f {quote_word(network.name)} {quote_argument(endpoint)}",
             )
+
+
+def _check_disconnected(context: CheckContext, network: str, *, is_default: bool) -> Iterator[Finding]:
+    """Name the stopped containers that are still on a removed network of this name."""
+    containers = list(list_disconnected(context.docker, network))
+    for container in containers:
+        if container.is_lost:
+            yield warning(
+                "plugin.lost-container",
+                f"container {container.name} refers to the ID of an earlier network {network},"
+                " which was removed",
+                why="Docker cannot start it any more",
+                fix=f"# recreate it with --network={quote_word(network)}",
+            )
+    names = [container.name for container in containers if not container.is_lost]
+    if names and is_default:  # the plugin does not repair the networks that users create with Docker
+        yield note(
+            "plugin.disconnected",
+            f"these stopped containers are still on an earlier network {network}: {', '.join(names)}",
+            why="Docker cannot start them until the plugin reconnects them, which it does when it starts",
+            fix=format_restart(context.plugin),
+        )
 
 
 def _can_correct_hosts_files(client: Docker, plugin: OurContainer) -> bool:

@@ -10,6 +10,7 @@ from weave_cli.cli.doctor.checks import plugin
 from weave_cli.cli.doctor.checks.plugin import check_plugin
 from weave_cli.daemon.plugin_options import CONTAINERS_MOUNT
 from weave_cli.engine import lookup, networks
+from weave_cli.engine.recovery import DisconnectedContainer
 
 
 @pytest.mark.parametrize(
@@ -62,3 +63,19 @@ def test_plugin_that_cannot_correct_hosts_files(mocker: MockerFixture, tmp_path:
     mocker.patch.object(lookup, "inspect_container", return_value={"Mounts": [mount]})
     problems = list_problems(check_plugin(make_context(plugin=CONTAINER)))
     assert ("plugin.hosts-files warning" in problems) == (mounted != CONTAINERS_MOUNT)
+
+
+@pytest.mark.parametrize(
+    ("is_lost", "is_default", "expected"),
+    [
+        (False, True, ["plugin.disconnected note"]),
+        (False, False, []),
+        (True, True, ["plugin.lost-container warning"]),
+        (True, False, ["plugin.lost-container warning"]),
+    ],
+)
+def test_a_restart_is_advised_only_if_it_reconnects_the_container(mocker, is_lost, is_default, expected):
+    container = DisconnectedContainer("4711", "db", {}, is_lost=is_lost)
+    mocker.patch.object(plugin, "list_disconnected", return_value=[container])
+    findings = plugin._check_disconnected(make_context(plugin=CONTAINER), "weave", is_default=is_default)
+    assert list_problems(findings) == expected
