@@ -287,9 +287,10 @@ def _running_host(monkeypatch):
 
 @pytest.fixture
 def host(monkeypatch, caplog, no_docker_of_the_user):
-    """A `DockerHost`. An unexpected exception in a daemon fails the test, although the daemon survives it."""
+    """A `DockerHost`. A failed Join fails the test, and so does an exception that a daemon survives."""
     caplog.set_level(logging.INFO, "weave_cli")
     with _running_host(monkeypatch) as running:
         yield running
+    assert running.engine.failed_joins == []
     records = (*caplog.get_records("call"), *caplog.records)
     assert [record.getMessage() for record in records if record.exc_info] == []

@@ -62,7 +62,7 @@ class FakeKernel:
             "weave_cli.host.devices.bridge_addresses.read_peer_addresses", self.read_peer_addresses
         )
         devices = SimpleNamespace(
-            if_nameindex=lambda: [(link.index, name) for name, link in self._list_links().items()],
+            if_nameindex=lambda: list(enumerate(self.list_link_names(""))),
             if_nametoindex=lambda name: self.links[name].index,
         )
         for name in ("plugin.shutdown", "attach.host_dns"):

@@ -1,7 +1,7 @@
 """A `FakeEngine` that acts as Docker 28.5 does: it calls network plugins, writes files and reports events.
 
 docker_server.py serves it. In tests/lab/plugin, test_fake_docker.py and test_engine_contract.py compare it
-with real engines. Set `info["ServerVersion"]` for the differences of Docker 20.10.
+with real engines. Set `info["ServerVersion"]` for the differences of Docker 20.10 or 29.
 Unlike them, it knows only IPv4, does not wait for a missing plugin, and applies no restart policy.
 """
 
@@ -75,6 +75,8 @@ class DockerDaemon(FakeEngine):
         self.slow_to_stop = set()
         #: The exit status of containers whose program ends at once, by name.
         self.exits_at_once = {}
+        #: The errors of all Join calls. Each costs a container its network on Docker 29.
+        self.failed_joins = []
         self._kernel = kernel
         self._endpoints = defaultdict(dict)
         self._pool_ids = {}
@@ -112,7 +114,8 @@ class DockerDaemon(FakeEngine):
             reply = await self._call(address_driver, "IpamDriver.RequestPool", request)
             self._pool_ids[network_id] = reply["PoolID"]
         generic = {"com.docker.network.generic": options}
-        request = {"NetworkID": network_id, "Options": generic, "IPv4Data": [pool]}
+        internal = {"com.docker.network.internal": True} if body.get("Internal") else {}
+        request = {"NetworkID": network_id, "Options": generic | internal, "IPv4Data": [pool]}
         await self._call(driver, "NetworkDriver.CreateNetwork", request)
         row = {
             "Id": network_id,
@@ -330,7 +333,8 @@ class DockerDaemon(FakeEngine):
         driver = row["Driver"]
         if driver == "null":
             return
-        cidr = await self._request_address(row, (settings.get("IPAMConfig") or {}).get("IPv4Address") or "")
+        fixed = (settings.get("IPAMConfig") or {}).get("IPv4Address") or ""
+        cidr = await self._request_address(row, fixed, container.name)
         address, _, prefix_len = cidr.partition("/")
         ids = {"NetworkID": row["Id"], "EndpointID": secrets.token_hex(32)}
         endpoint = {
@@ -357,17 +361,23 @@ class DockerDaemon(FakeEngine):
         try:
             sandbox = f"/var/run/docker/netns/{container.id[:12]}"
             reply = await self._call(driver, "NetworkDriver.Join", {**ids, "SandboxKey": sandbox})
-        except RefusedError:
+        except RefusedError as error:
+            self.failed_joins.append(str(error))
+            if self.is_before_29:
+                container.stale_networks = {**container.networks, row["Name"]: settings | connected}
+            else:
+                await self._try(driver, "NetworkDriver.Leave", ids)
+                del container.networks[row["Name"]]
             await self._delete_endpoint(row, container)
-            container.stale_networks = {**container.networks, row["Name"]: settings | connected}
             raise
         if driver not in _BUILT_IN:
             endpoint["link"] = reply["InterfaceName"]["SrcName"]
             routes = [route["Destination"] for route in reply["StaticRoutes"]]
             self._kernel.move_to_container(endpoint["link"], cidr, routes)
-            await self._join_gateway(container)
+            if not row["Internal"]:
+                await self._join_gateway(container)
         with (self.containers_directory / container.id / "hosts").open("a") as file:
-            file.write(_format_host(row, address, container))
+            file.write(self._format_host(row, address, container))
         await self._try(driver, "NetworkDriver.EndpointOperInfo", ids)
         settings |= connected
         self._report_network("connect", row, container=container.id)
@@ -393,7 +403,9 @@ class DockerDaemon(FakeEngine):
         ids = {"NetworkID": row["Id"], "EndpointID": settings["EndpointID"]}
         await self._try(row["Driver"], "NetworkDriver.Leave", ids)
         file = self.containers_directory / container.id / "hosts"
-        file.write_text(file.read_text().replace(_format_host(row, settings["IPAddress"], container), ""))
+        file.write_text(
+            file.read_text().replace(self._format_host(row, settings["IPAddress"], container), "")
+        )
         await self._delete_endpoint(row, container)
         settings |= _UNCONNECTED
         if not any(entry["EndpointID"] for entry in container.networks.values()):
@@ -408,9 +420,15 @@ class DockerDaemon(FakeEngine):
         await self._try(row["Driver"], "NetworkDriver.DeleteEndpoint", ids)
         await self._release(row, self._pool_ids.get(row["Id"]), endpoint["IPv4Address"].partition("/")[0])
 
-    async def _request_address(self, row, fixed):
+    def _format_host(self, row, address, container):
+        """The container's own line in /etc/hosts."""
+        is_mapped = row["Driver"] not in _BUILT_IN and self.is_before_29
+        return f"{'::ffff:' if is_mapped else ''}{address}\t{container.hostname}\n"
+
+    async def _request_address(self, row, fixed, name):
         if pool_id := self._pool_ids.get(row["Id"]):
-            request = {"PoolID": pool_id, "Address": fixed, "Options": None}
+            options = None if self.is_before_29 else {"com.docker.network.endpoint.name": name}
+            request = {"PoolID": pool_id, "Address": fixed, "Options": options}
             return (await self._call(row["IPAM"]["Driver"], "IpamDriver.RequestAddress", request))["Address"]
         subnet = _read_subnet(row)
         used = {endpoint["IPv4Address"] for endpoint in self._endpoints[row["Id"]].values()}
@@ -482,11 +500,6 @@ class DockerDaemon(FakeEngine):
 
     def _report_network(self, action, row, **attributes):
         self.report("network", action, row["Id"], name=row["Name"], type=row["Driver"], **attributes)
-
-
-def _format_host(row, address, container):
-    """The container's own line in /etc/hosts."""
-    return f"{'' if row['Driver'] in _BUILT_IN else '::ffff:'}{address}\t{container.hostname}\n"
 
 
 def _read_subnet(row):

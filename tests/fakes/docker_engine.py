@@ -123,6 +123,10 @@ class FakeEngine:
     def is_before_25(self) -> bool:
         return is_older(self.info.get("ServerVersion", _VERSION), "25.0")
 
+    @property
+    def is_before_29(self) -> bool:
+        return is_older(self.info.get("ServerVersion", _VERSION), "29.0")
+
     def add_container(
         self, name: str, *, member_of: str = "", address: str = "", **fields: Any
     ) -> FakeContainer:

@@ -88,7 +88,8 @@ def _find_group(item: pytest.Item) -> tuple[str, str]:
         return "", ""
     engine = str(item.callspec.params.get("engine", "")) if hasattr(item, "callspec") else ""
     shared = next((name for name in _SHARED if name in item.fixturenames), "")
-    return "" if engine == item.config.getoption("--engine") else engine, shared
+    selected = item.config.getoption("--engine")
+    return "" if engines.choose(engine, selected) == selected else engine, shared
 
 
 @pytest.hookimpl(wrapper=True)
@@ -132,10 +133,14 @@ def engine(request: pytest.FixtureRequest) -> str:
 def lab(request: pytest.FixtureRequest, engine: str, labs: Labs) -> Iterator[Lab]:
     """The switch and its hosts, which start on first use and are cleaned after the test."""
     kind = next((kind for name, kind in _MESHES.items() if name in request.fixturenames), None)
-    prepared = labs.prepare(engine, kind, is_used=not request.node.get_closest_marker("plain_hosts"))
+    version = engines.choose(engine, request.config.getoption("--engine"))
+    prepared = labs.prepare(version, kind, is_used=not request.node.get_closest_marker("plain_hosts"))
     yield prepared
     labs.clean(may_keep_mesh=not request.node.stash.get(_HAS_FAILED, True))
+    failed_joins = prepared.take_failed_joins()
     prepared.check_operators_things()
+    if not request.node.get_closest_marker("breaks_join"):
+        assert failed_joins == [], "Docker 29 would have deleted the network from these containers"
 
 
 @pytest.fixture

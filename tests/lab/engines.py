@@ -2,7 +2,7 @@
 
 Another version is downloaded with apt from this machine's archive into a cache, and never installed. Its
 programs come first in the PATH of the hosts that run it; runc is the machine's.
-Any other engine is specified as a directory with programs in `usr/sbin` and `usr/bin`.
+Any other engine is specified as a directory: Docker's static build, or Debian's packages, unpacked.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from typing import Final
 from tests.lab import debian
 from tests.lab.debian import PackageDownloadError
 from tests.lab.needs import CACHE, SYSTEM_PATH, find_program
+from weave_cli.base.settings import is_older
 
 # The Debian releases to search for each version, in order.
 _RELEASES: Final[dict[str, tuple[str, ...]]] = {
@@ -76,6 +77,16 @@ def prepare(version: str) -> Engine:
     return _find_or_fetch(version)
 
 
+def choose(wanted: str, selected: str) -> str:
+    """Return the engine for a test that asks for `wanted`, in a run with `--engine selected`.
+
+    A test that asks for the default needs a recent engine, so a newer one from a directory takes its place.
+    """
+    if wanted == DEFAULT and os.sep in selected and not is_older(prepare(selected).version, DEFAULT):
+        return selected
+    return wanted
+
+
 def _find_or_fetch(version: str) -> Engine:
     installed = _find_installed()
     if installed is not None and version in (INSTALLED, installed.version):
@@ -94,10 +105,14 @@ def _find_or_fetch(version: str) -> Engine:
     return Engine(version=version, path=_path_in(root))
 
 
+@cache
 def _from_directory(root: Path) -> Engine:
     """Accept any version, but not under /tmp or /run, which hosts replace with their own."""
     if root.is_relative_to("/tmp") or root.is_relative_to("/run"):
         raise EngineUnavailableError(f"{root} is not visible on lab hosts: move it out of /tmp and /run")
+    for directory in (root, root / "docker"):  # the archive of a static build has that one folder
+        if (directory / "dockerd").is_file():
+            return Engine(version=_read_version(directory / "dockerd"), path=(str(directory), *SYSTEM_PATH))
     return Engine(version=_read_version(root / "usr/sbin/dockerd"), path=_path_in(root))
 
 

@@ -16,6 +16,7 @@ from typing import Final, Protocol
 from tests.lab import busybox, cleanup, disks, image_cache, slots, used_host
 from tests.lab.box import Box
 from tests.lab.engines import Engine
+from tests.lab.failed_joins import FailedJoins
 from tests.lab.shell import CommandError, Result, run_shell
 from tests.lab.switch import Switch
 from tests.lab.terminal import Terminal
@@ -67,6 +68,7 @@ class LabHost:
         self._inner: subprocess.Popen[bytes] | None = None
         self._touched = False
         self._operators_things: used_host.OperatorsThings | None = None
+        self.failed_joins = FailedJoins(box.disk / "dockerd.log")
         self.image_cache: Path | None = None
         """Where the hosts of a run share their images. None: a new host has no image of weave."""
         self.at_boot: Callable[[LabHost], None] | None = None
@@ -277,6 +279,7 @@ class LabHost:
         was_used = self._operators_things is not None
         self.power_off()
         self.at_boot = self.engine_keeper = self._operators_things = None
+        self.failed_joins.before_erasing()
         self._box.erase()
         self.install()
         self.set_used(was_used)
@@ -395,6 +398,10 @@ class Lab:
         with contextlib.ExitStack() as checks:
             for host in self._in_test:
                 checks.callback(host.check_operators_things)
+
+    def take_failed_joins(self) -> list[str]:
+        """Return what the engines have logged about failed `Join` calls since the last call."""
+        return [f"{host.name}: {line}" for host in self._hosts.values() for line in host.failed_joins.take()]
 
     def hosts(self, count: int) -> list[LabHost]:
         """The first `count` hosts."""

@@ -46,7 +46,8 @@ def boot_with_systemd(host: LabHost) -> None:
 
 def _boot(host: LabHost) -> None:
     variables = " ".join(f"{name}={value}" for name, value in host.engine.variables.items())
-    arguments = (f"{host.unique_name}-systemd", variables, " ".join(host.engine.options))
+    log = str(host.disk / "dockerd.log")
+    arguments = (f"{host.unique_name}-systemd", variables, " ".join(host.engine.options), log)
     with (host.disk / "boot.log").open("ab") as errors:
         process = subprocess.Popen(
             [*host.entry(), "bash", str(_BOOT), *arguments],

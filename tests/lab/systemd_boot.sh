@@ -1,12 +1,12 @@
-# Makes a real systemd the first process of a lab host: systemd_boot.sh NAME VARIABLES OPTIONS
+# Makes a real systemd the first process of a lab host: systemd_boot.sh NAME VARIABLES OPTIONS LOG
 #
 # In process, mount and control group namespaces of its own inside those of the host; the groups are called NAME.
-# VARIABLES and OPTIONS are those of dockerd, separated by spaces.
+# VARIABLES and OPTIONS are those of dockerd, separated by spaces. It appends to LOG, which outlasts a power cut.
 # Prints "ready PID", as the host sees it, and executes systemd with only Debian's Docker and journal units.
 # The machine's other units would mount, clean and configure what all lab hosts share, such as /tmp, /dev and
 # sysctls. For the same reason /dev is private and sysctls are read-only.
 set -euo pipefail
-name=$1 variables=$2 options=$3
+name=$1 variables=$2 options=$3 log=$4
 vendor=/usr/lib/systemd/system
 disk=/var/lib/lab-systemd
 generic=(
@@ -35,6 +35,7 @@ if [ ! -e "$disk/units" ]; then
     hard=$(($(ulimit -Hn) < 524288 ? $(ulimit -Hn) : 524288))
     sed -i -E "s#^ExecStart=[^ ]+#Environment=$variables\n& --default-ulimit=nofile=1024:$hard $options#" \
         "$disk/units.new/docker.service"
+    printf '[Service]\nStandardOutput=append:%s\n' "$log" >>"$disk/units.new/docker.service"
     rm -rf /etc/systemd/system
     mkdir -p /etc/systemd/system
     printf '[Journal]\nStorage=volatile\n' >/etc/systemd/journald.conf

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import subprocess
 import sys
+import tempfile
 from contextlib import closing
 from pathlib import Path
 
@@ -11,9 +12,11 @@ import pytest
 
 from tests.lab import cleanup, engines
 from tests.lab.checks import until
+from tests.lab.fault_points import FAULT_FILE, plugin_hooks
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.matrix import on_engines
 from tests.lab.shell import CommandError
+from tests.lab.systemd import boot_with_systemd
 
 TwoHosts = tuple[LabHost, LabHost]
 
@@ -29,7 +32,8 @@ def _read_bridge_filter(host: LabHost) -> list[str]:
 @on_engines(engines.DEFAULT)
 def test_the_default_host_is_typical_again_after_each_boot(host: LabHost) -> None:
     versions = host.run("docker version -f '{{.Server.Version}} {{.Server.MinAPIVersion}}'").split()
-    assert versions[0].startswith(f"{engines.DEFAULT}.") and versions[1] == "1.44"
+    assert versions[0].startswith(f"{host.engine.version}.")
+    assert versions[1] == "1.44" or host.engine.version != engines.DEFAULT
     assert "io.containerd.snapshotter" in host.run("docker info -f '{{.DriverStatus}}'")
     assert host.run("docker run --rm busybox sh -c 'ulimit -n'") == "1024"
     assert host.run("iptables -S FORWARD").splitlines()[0] == "-P FORWARD DROP"
@@ -71,6 +75,32 @@ def test_an_engine_may_be_in_a_directory() -> None:
         engines.prepare("/nowhere")
     with pytest.raises(engines.EngineUnavailableError, match="move it"):
         engines.prepare("/tmp/engine")
+
+
+def test_a_static_build_of_a_newer_engine_replaces_the_default() -> None:
+    with tempfile.TemporaryDirectory(dir="/var/tmp") as root:
+        program = Path(root, "docker/dockerd")
+        program.parent.mkdir()
+        program.write_text("#!/bin/sh\necho Docker version 29.7.2, build 0\n")
+        program.chmod(0o755)
+        for directory in (root, str(program.parent)):
+            engine = engines.prepare(directory)
+            assert (engine.version, engine.path[0]) == ("29.7", str(program.parent))
+        assert [engines.choose(wanted, root) for wanted in ("20.10", engines.DEFAULT)] == ["20.10", root]
+
+
+@pytest.mark.breaks_join
+def test_a_failed_join_is_noticed(lab: Lab, spare_host: LabHost) -> None:
+    host = spare_host
+    boot_with_systemd(host)
+    host.run(
+        f"{plugin_hooks(reconcile_interval_s=60, has_faults=True)} weave launch --proxy=false", timeout=120
+    )
+    host.run(f"docker run --rm --net=weave busybox true && echo NetworkDriver.Join before >{FAULT_FILE}")
+    assert lab.take_failed_joins() == []
+    assert host.sh("docker run --rm --net=weave busybox true").status != 0
+    host.replace()
+    assert lab.take_failed_joins() != []
 
 
 def test_hosts_have_distinct_identities(two_hosts: TwoHosts) -> None:

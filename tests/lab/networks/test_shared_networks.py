@@ -10,6 +10,7 @@ from tests.lab.lookups import look_up, wait_for_answer
 from tests.lab.networks.shared import run_on
 from tests.lab.operations import networks
 from tests.lab.queries import enter
+from weave_cli.base.settings import is_older
 
 
 @pytest.mark.smoke
@@ -60,10 +61,13 @@ def test_a_container_joins_the_automatic_network_too_unless_the_subnets_overlap(
     taken = host1.sh(f"docker run --rm --net=blue --ip={far} busybox true")
     assert_refused(taken, f"address {far}/24 is owned by other peer", 125)
 
-    # Docker keeps a network that fails to connect, and then does not start the container.
+    # Before 29, Docker keeps a network that fails to connect, and then does not start the container.
     run_on(host1, "stuck", "red")
     assert host1.sh("docker network connect weave stuck").status
     host1.run("docker kill stuck")
+    if not is_older(host1.engine.version, "29.0"):
+        host1.run("docker start stuck")
+        return
     remedy = "docker network disconnect weave stuck; docker start stuck"
     assert remedy in host1.sh("weave doctor").stdout
     host1.run(remedy)

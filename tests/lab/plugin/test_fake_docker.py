@@ -145,8 +145,13 @@ class Play:
         self._run(self._plugin.stop())
         step(docker.start, "web")
         self._run(self._plugin.start())
-        for self._plugin.failing_call in ("RequestAddress", "CreateEndpoint", "Join", ""):
+        for self._plugin.failing_call in ("RequestAddress", "CreateEndpoint", ""):
             step(docker.start, "web")
+        step(docker.create, "refused", "shop")
+        self._plugin.failing_call = "Join"
+        step(docker.start, "refused")
+        self._plugin.failing_call = ""
+        step(docker.remove, "refused")
         step(self._stop, "web")
         step(docker.remove_network, "shop")
         step(docker.start, "web")
@@ -236,9 +241,11 @@ def _describe_network(details):
     )
 
 
-def play_on_fake(runner, root):
+def play_on_fake(runner, root, version):
     kernel = FakeKernel()
-    server = DockerServer(root / "run/docker.sock", DockerDaemon(root, kernel))
+    daemon = DockerDaemon(root, kernel)
+    daemon.info["ServerVersion"] = version
+    server = DockerServer(root / "run/docker.sock", daemon)
     (root / "run").mkdir()
     runner.run(server.start())
     try:
@@ -252,6 +259,7 @@ def play_on_fake(runner, root):
 
 
 @pytest.mark.plain_hosts
+@pytest.mark.breaks_join
 @on_engines("28.5")
 def test_the_fake_calls_plugins_and_responds_like_a_real_engine(spare_host):
     host = spare_host  # the recording plugin leaves its veth pairs behind
@@ -263,6 +271,6 @@ def test_the_fake_calls_plugins_and_responds_like_a_real_engine(spare_host):
         host.run(f"until pgrep -P {pid} sleep; do sleep 0.1; done")
 
     with asyncio.Runner() as runner, tempfile.TemporaryDirectory() as root:
-        fake = play_on_fake(runner, Path(root))
+        fake = play_on_fake(runner, Path(root), host.engine.version)
         real = Play(runner, host.outside, add_pair, wait_for_program).record()
     assert fake == real

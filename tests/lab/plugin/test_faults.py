@@ -40,6 +40,7 @@ def kill_at_each(host: LabHost, points: list[tuple[str, str]]) -> None:
 
 @pytest.mark.acts("remove leftovers", "reconnect a running container")
 @pytest.mark.refrains("remove leftovers")
+@pytest.mark.breaks_join
 def test_a_plugin_that_dies_within_a_call_leaves_nothing(host: LabHost) -> None:
     launch(host, reconcile_interval_s=2)
     other = start(host, "other")
@@ -54,6 +55,7 @@ def test_a_plugin_that_dies_within_a_call_leaves_nothing(host: LabHost) -> None:
 
 
 @pytest.mark.night
+@pytest.mark.breaks_join
 def test_a_plugin_that_dies_at_the_other_points_leaves_nothing(host: LabHost) -> None:
     launch(host, reconcile_interval_s=2)
     start(host, "web")

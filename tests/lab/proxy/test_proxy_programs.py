@@ -108,5 +108,5 @@ def test_a_linked_name_follows_its_container(launched_host: LabHost) -> None:
     host.run(f"{_PROXY} run -d --init --name web busybox sleep 1d")
     host.run(f"{_PROXY} run -d --init --name user --link web:db busybox sleep 1d")
     host.run(f"{_PROXY} stop web; {_PROXY} run -d --init --name other busybox sleep 1d; {_PROXY} start web")
-    now = host.run("docker inspect -f '{{.NetworkSettings.IPAddress}}' web")
+    now = host.run("docker inspect -f '{{.NetworkSettings.Networks.bridge.IPAddress}}' web")
     assert host.run(f"{_PROXY} exec user grep -w db /etc/hosts").split()[0] == now
