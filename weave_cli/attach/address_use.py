@@ -15,7 +15,7 @@ from weave_cli.base.reporter import Reporter
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import RunningContainer, read_endpoints, read_networks
-from weave_cli.engine.recovery import prepare_reconnect
+from weave_cli.engine.reconnection import prepare_reconnect
 from weave_cli.host.devices.guest import read_guest
 from weave_cli.host.netlink.netns import read_interfaces
 from weave_cli.net.addresses import Cidr, format_address, parse_address, parse_cidr

@@ -1,6 +1,6 @@
 """Chooses the version of Docker's API: the newest one that the engine has and that weave is tested with.
 
-Docker has deprecated paths without a version, and no version suits all engines: 20.10 ends at 1.41, and 29
+Docker has deprecated paths without a version, and no version suits all engines: 20.10 ends at 1.41, and 29.0
 starts at 1.44. But each response names the engine's newest version, even one that rejects ours. So the first
 request of a process uses a guess, and is repeated if that was wrong.
 """

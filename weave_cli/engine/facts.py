@@ -277,6 +277,10 @@ def _is_health_presumed(state: Facts) -> bool:
     return datetime.fromisoformat(last["Start"]) >= datetime.fromisoformat(state["StartedAt"])
 
 
+def has_restart_policy(details: Facts) -> bool:
+    return (((details.get("HostConfig") or {}).get("RestartPolicy") or {}).get("Name") or "no") != "no"
+
+
 def read_networks(details: Facts) -> Mapping[str, Facts]:
     """A container's networks by name, from `docker inspect` or a row of `docker ps`.
 

@@ -136,7 +136,7 @@ def is_replaceable(client: Docker, bridge: Mapping[str, Any]) -> bool:
     return (
         find_creator(bridge) is not Creator.OPERATOR
         and not bridge.get("Containers")
-        and not networks.list_stopped(client, bridge["Id"])
+        and not networks.list_stopped(client, bridge)
         and not read_engine_facts(client).is_in_swarm
     )
 

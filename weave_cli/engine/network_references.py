@@ -46,12 +46,12 @@ def read_by_name(container: Facts, names: Mapping[str, str]) -> dict[str, Facts]
 def is_created_on(container: Facts, network: str) -> bool:
     """Whether the container's network mode refers to the network of this name, which may be gone."""
     names = {entry.get("NetworkID") or key: key for key, entry in read_networks(container).items()}
-    return names.get(find_network_id(_read_mode(container), names) or "") == network
+    return names.get(find_network_id(read_mode(container), names) or "") == network
 
 
 def is_pinned_to_removed(container: Facts, names: Mapping[str, str]) -> bool:
     """Whether the container's network mode is the ID, or the start of the ID, of a removed network."""
-    mode = _read_mode(container)
+    mode = read_mode(container)
     entries = read_networks(container)
     # A name such as `db` looks like an ID, but is also the key of its endpoint.
     if mode in entries or not _ID_PREFIX.fullmatch(mode) or find_network_id(mode, names):
@@ -59,5 +59,6 @@ def is_pinned_to_removed(container: Facts, names: Mapping[str, str]) -> bool:
     return any(not entry.get("NetworkID") or is_created_on(container, key) for key, entry in entries.items())
 
 
-def _read_mode(container: Facts) -> str:
+def read_mode(container: Facts) -> str:
+    """Return the first `--network` of a container, as the user wrote it."""
     return (container.get("HostConfig") or {}).get("NetworkMode") or ""

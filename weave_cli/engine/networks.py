@@ -17,7 +17,7 @@ from weave_cli.base.names import PLUGIN_DRIVERS, SWARM_DRIVER
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker, docker_errors, ignoring_error
 from weave_cli.engine.docker_network import DockerNetwork, decode_network, encode_network
-from weave_cli.engine.facts import STOPPED_STATUSES, read_endpoints
+from weave_cli.engine.facts import Facts, read_endpoints, read_row_name
 from weave_cli.engine.lookup import list_container_rows, list_network_rows
 
 #: Docker has no error code for this case, only this text.
@@ -31,7 +31,7 @@ class WeaveNetwork:
     attached: tuple[ConnectedContainer, ...]
     """Containers with an endpoint on it on this host."""
     stopped: tuple[str, ...] = ()
-    """Names of stopped containers that need it: Docker starts them only with a network of the same ID."""
+    """Names of the other containers that need it: Docker starts them only with a network of the same ID."""
 
     def describe_members(self) -> str:
         """All containers, as in `web, db (stopped)`; empty if there are none."""
@@ -94,19 +94,24 @@ def _find_network(client: Docker, network_id: str, drivers: Collection[str]) -> 
         id=details["Id"],
         name=details["Name"],
         attached=attached,
-        stopped=list_stopped(client, details["Id"]),
+        stopped=list_stopped(client, details),
     )
 
 
-def list_stopped(client: Docker, network_id: str) -> tuple[str, ...]:
-    """Names of the stopped containers that need the network."""
-    rows = list_container_rows(client, all=True)
-    # After a crash, Docker can list a removed container without a name.
-    stopped = [row for row in rows if row.get("State") in STOPPED_STATUSES and row.get("Names")]
-    members = [
-        row for row in stopped if network_id in (endpoint.network_id for endpoint in read_endpoints(row))
-    ]
-    return tuple(sorted(row["Names"][0].removeprefix("/") for row in members))
+def list_stopped(client: Docker, network: Facts) -> tuple[str, ...]:
+    """Names of the containers that need an inspected network, but had no endpoint on it.
+
+    Their state does not matter: one in a restart loop is `restarting`, and may be running a moment later.
+    """
+    attached = network.get("Containers") or {}
+    names = (
+        read_row_name(row)
+        for row in list_container_rows(client, all=True)
+        if row["Id"] not in attached
+        and row.get("State") != "removing"
+        and any(endpoint.network_id == network["Id"] for endpoint in read_endpoints(row))
+    )
+    return tuple(sorted(filter(None, names)))  # after a crash, Docker can list a removed one without a name
 
 
 def create_network(client: Docker, network: DockerNetwork) -> bool:

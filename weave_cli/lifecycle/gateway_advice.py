@@ -25,7 +25,7 @@ from weave_cli.engine.gateway_settings import (
     parse_mtu,
     read_options,
 )
-from weave_cli.engine.recovery import prepare_reconnect
+from weave_cli.engine.reconnection import prepare_reconnect
 
 _SWARM_TASK_LABEL: Final = "com.docker.swarm.task.id"
 #: Networks of these drivers have their own way out, or none.
@@ -185,7 +185,7 @@ def _list_reconnections(
         for network in sorted(names.intersection(read_networks(member))):
             if endpoint := prepare_reconnect(client, member["Id"], network):
                 yield _Reconnection(endpoint.name, network, endpoint.connect_command(network))
-    for name in networks.list_stopped(client, bridge["Id"]):
+    for name in networks.list_stopped(client, bridge):
         command = f"docker network connect {DOCKER_GATEWAY_BRIDGE} {name}"
         yield _Reconnection(name, DOCKER_GATEWAY_BRIDGE, command)
 

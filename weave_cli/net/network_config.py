@@ -65,6 +65,7 @@ class NetworkConfig(NamedTuple):
     mtu: int = 0
     is_guess: bool = False
     has_multicast_fallback: bool = False
+    is_internal: bool = False
 
     @property
     def isolates_containers(self) -> bool:

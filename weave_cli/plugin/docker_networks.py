@@ -20,7 +20,7 @@ from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.engine.errors import QueryError
 from weave_cli.engine.networks import create_network, remove_network
-from weave_cli.engine.recovery import list_disconnected, reconnect
+from weave_cli.engine.reconnection import DisconnectedContainer, list_disconnected, reconnect, start_if_due
 from weave_cli.router_api.aio import AsyncRouterClient
 
 log = logging.getLogger(__name__)
@@ -78,6 +78,15 @@ class NetworkKeeper:
                     f"{error.message}. It starts without the network until you connect it:"
                     f" {container.connect_command(network)}",
                 )
+            else:
+                await self._start_if_due(container)
+
+    async def _start_if_due(self, container: DisconnectedContainer) -> None:
+        try:
+            if await self._docker.call(start_if_due, container):
+                log.warning("started container %s, whose network had been removed", container.name)
+        except DockerError as error:
+            log.warning("%s", error)
 
     def _warn_once(self, text: str) -> None:
         if text not in self._warned:

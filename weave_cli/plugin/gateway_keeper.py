@@ -1,7 +1,8 @@
 """Gives docker_gwbridge the operator's settings, and isolates its ports, before a container joins it.
 
 Right after `Join`, Docker connects the container to that bridge, and creates it without those settings if it
-is missing. So `Join` waits until the bridge exists, and until an outdated one that is unused was replaced.
+is missing. So `CreateEndpoint`, which precedes `Join`, waits until the bridge exists, and until an outdated
+one that is unused was replaced.
 """
 
 from __future__ import annotations

@@ -30,7 +30,7 @@ log = logging.getLogger(__name__)
 _SCHEMA: Final = """
 CREATE TABLE IF NOT EXISTS networks (id TEXT PRIMARY KEY, driver TEXT NOT NULL, multicast INTEGER NOT NULL,
     realm TEXT NOT NULL DEFAULT '', mtu INTEGER NOT NULL DEFAULT 0, is_guess INTEGER NOT NULL DEFAULT 0,
-    multicast_fallback INTEGER NOT NULL DEFAULT 0);
+    multicast_fallback INTEGER NOT NULL DEFAULT 0, is_internal INTEGER NOT NULL DEFAULT 0);
 CREATE TABLE IF NOT EXISTS endpoints (
     id TEXT PRIMARY KEY, network TEXT NOT NULL, address TEXT NOT NULL,
     sandbox TEXT NOT NULL DEFAULT '', has_route INTEGER NOT NULL DEFAULT 0,
@@ -60,7 +60,7 @@ CREATE TABLE IF NOT EXISTS facts (name TEXT PRIMARY KEY, value TEXT NOT NULL);
 """
 
 #: `realm` holds the key of an isolated network. Column names must stay readable by 0.2.0 and earlier.
-_COLUMNS: Final = "driver, multicast, realm, mtu, is_guess, multicast_fallback"
+_COLUMNS: Final = "driver, multicast, realm, mtu, is_guess, multicast_fallback, is_internal"
 _ROUTE_COLUMNS: Final = {MulticastRoute.EXACT: "has_route", MulticastRoute.FALLBACK: "has_fallback_route"}
 
 
@@ -101,7 +101,7 @@ class Journal:
         self._database.close()
 
     def save_network(self, network_id: str, config: NetworkConfig) -> None:
-        query = f"INSERT OR REPLACE INTO networks (id, {_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?, ?)"
+        query = f"INSERT OR REPLACE INTO networks (id, {_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?, ?, ?)"
         self._write(query, (network_id, *config), is_durable=True)
 
     def remove_network(self, network_id: str) -> None:
@@ -113,8 +113,8 @@ class Journal:
     def list_networks(self) -> list[tuple[str, NetworkConfig]]:
         rows = self._rows(f"SELECT id, {_COLUMNS} FROM networks ORDER BY id")
         return [
-            (network_id, NetworkConfig(driver, bool(multicast), key, mtu, bool(is_guess), bool(fallback)))
-            for network_id, driver, multicast, key, mtu, is_guess, fallback in rows
+            (network_id, NetworkConfig(driver, bool(multicast), key, mtu, *map(bool, flags)))
+            for network_id, driver, multicast, key, mtu, *flags in rows
         ]
 
     def read_endpoint(self, endpoint_id: str) -> Endpoint:
@@ -330,6 +330,7 @@ def _migrate(database: sqlite3.Connection) -> None:
         ("networks", "mtu INTEGER NOT NULL DEFAULT 0"),
         ("networks", "is_guess INTEGER NOT NULL DEFAULT 0"),
         ("networks", "multicast_fallback INTEGER NOT NULL DEFAULT 0"),
+        ("networks", "is_internal INTEGER NOT NULL DEFAULT 0"),
         ("endpoints", "has_fallback_route INTEGER NOT NULL DEFAULT 0"),
         ("endpoints", "interface TEXT NOT NULL DEFAULT ''"),
         ("endpoints", "address6 TEXT NOT NULL DEFAULT ''"),

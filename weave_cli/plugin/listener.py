@@ -36,6 +36,10 @@ class DriverSocket(NamedTuple):
     inode: int | None
     """The inode of the socket file, which we remove on exit; None if systemd owns the file."""
 
+    @property
+    def belongs_to_systemd(self) -> bool:
+        return self.inode is None
+
     def unlink(self, path: str) -> None:
         """Remove the socket file, unless another process has replaced it; may be called twice."""
         with suppress(FileNotFoundError):

@@ -2,13 +2,15 @@
 
 Docker never repeats CreateNetwork, and ignores failed deletions. So the driver also serves networks that it
 has no record of, and deleting something unknown succeeds.
+
+CreateEndpoint does everything that can fail, because Join must not: see joins.py.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
@@ -29,14 +31,12 @@ from weave_cli.net.roles import Role
 from weave_cli.plugin import protocol
 from weave_cli.plugin.endpoint_roles import choose_mac, choose_role
 from weave_cli.plugin.gateway_keeper import GatewayKeeper
-from weave_cli.plugin.hosts_files import HostsFiles
 from weave_cli.plugin.ipam.ipam_driver import IpamDriver
 from weave_cli.plugin.ipam.local_endpoints import LocalEndpoints
 from weave_cli.plugin.ipam.remote_conflicts import RemoteConflicts
+from weave_cli.plugin.joins import Joins
 from weave_cli.plugin.journal import Journal
-from weave_cli.plugin.lan_members import LanMembers
-from weave_cli.plugin.multicast_routes import MulticastRoute, choose_route
-from weave_cli.plugin.protocol import CreateEndpointRequest, JoinRequest, Reply
+from weave_cli.plugin.protocol import CreateEndpointRequest, Reply
 from weave_cli.plugin.recovery.cleanup import Cleaner
 from weave_cli.plugin.server import DEADLINE_S, CallHandler, always
 from weave_cli.plugin.shared_networks import SharedNetworks
@@ -63,6 +63,7 @@ class NetworkDriver:
     addresses: AddressRunner
     endpoints: LocalEndpoints
     admission: Admission
+    gateway: GatewayKeeper
     joins: Joins
     unused_devices: UnusedDevices
 
@@ -100,7 +101,7 @@ class NetworkDriver:
                 request.network_id,
                 self.name,
             )
-        self.journal.save_network(request.network_id, config)
+        self.journal.save_network(request.network_id, config._replace(is_internal=request.is_internal))
         return {}
 
     async def delete_network(self, body: Mapping[str, Any]) -> Reply:
@@ -112,6 +113,10 @@ class NetworkDriver:
 
     async def create_endpoint(self, body: Mapping[str, Any]) -> Reply:
         request = protocol.parse_create_endpoint(body)
+        with self.joins.preparing(request.endpoint_id):
+            return await self._admit_and_create(request)
+
+    async def _admit_and_create(self, request: CreateEndpointRequest) -> Reply:
         role = await self.admission.admit(self.name, request)
         if request.address and self.addresses.table.is_allocated(request.address, request.network_id):
             # This is the first call that identifies the endpoint, so it decides who gets the address.
@@ -125,6 +130,7 @@ class NetworkDriver:
         try:
             with self.endpoints.creating(request.endpoint_id):
                 mac = await self._create_endpoint(request, role)
+                await self._prepare_gateway(request)
         except BaseException:  # includes cancellation: Docker forgets a failed endpoint
             self._forget(request.endpoint_id, request.address)
             raise
@@ -150,8 +156,14 @@ class NetworkDriver:
         addresses = filter(None, (request.address, request.address6))
         return await self.links.create(request.endpoint_id, mac, *addresses)
 
+    async def _prepare_gateway(self, request: CreateEndpointRequest) -> None:
+        config = self.journal.find_network(request.network_id)
+        if config is None or not config.is_internal:
+            await self.gateway.prepare(request.cidr)
+
     async def delete_endpoint(self, body: Mapping[str, Any]) -> Reply:
         endpoint_id = protocol.read_endpoint_id(body)
+        self.joins.forget(endpoint_id)
         address = None
         with suppress(UsageError, StoreError):
             address = parse_cidr(self.journal.read_endpoint(endpoint_id).cidr).address
@@ -227,69 +239,6 @@ class Admission:
     def _isolates_containers(self, network_id: str) -> bool:
         config = self.journal.find_network(network_id)
         return config is not None and config.isolates_containers
-
-
-@dataclass(frozen=True)
-class Joins:
-    """Prepares the container of an endpoint: its gateway, multicast route, interface name and /etc/hosts."""
-
-    journal: Journal
-    links: VethPairs
-    gateway: GatewayKeeper
-    lan_members: LanMembers
-    hosts_files: HostsFiles
-    wants_multicast_route: bool
-    """Whether to add one on networks whose options leave that open."""
-
-    async def join(self, body: Mapping[str, Any]) -> Reply:
-        request = protocol.parse_join(body)
-        config = self.journal.find_network(request.network_id)
-        endpoint = self.journal.read_endpoint(request.endpoint_id)
-        if config and config.isolates_containers and not endpoint.mac:  # the MAC address encodes the role
-            raise WeaveError(
-                "cannot isolate the container: the plugin has no record of its role",
-                hint="Restart the container.",
-            )
-        await self.gateway.prepare(endpoint.cidr)
-        route = await self._find_route(request, config)
-        self.journal.save_join(request.endpoint_id, request.sandbox, route=route)
-        await self.links.ensure_guest(request.endpoint_id)
-        reply = protocol.join_reply(request.endpoint_id, multicast_route=route)
-        name = endpoint.interface
-        if name and not protocol.choose_name(reply, name):
-            log.info(
-                "Docker before 29.8 ignores the interface name %s: it supports only names that end in 0", name
-            )
-        self.hosts_files.on_join(request.endpoint_id)
-        return reply
-
-    async def _find_route(self, request: JoinRequest, config: NetworkConfig | None) -> MulticastRoute | None:
-        route = choose_route(config, allows_fallback=self.wants_multicast_route)
-        is_fallback = route is MulticastRoute.FALLBACK
-        if is_fallback and await self.lan_members.may_include(request.network_id, request.endpoint_id):
-            return None
-        if route and self.journal.has_route(request.sandbox, route, excluding=request.endpoint_id):
-            return None  # Docker rejects a second network with the same route in a container
-        return route
-
-    async def endpoint_info(self, body: Mapping[str, Any]) -> Reply:
-        await self._update_hosts_file(self.hosts_files.correct, body)
-        return {"Value": {}}
-
-    async def leave(self, body: Mapping[str, Any]) -> Reply:
-        await self._update_hosts_file(self.hosts_files.remove, body)
-        return {}
-
-    async def _update_hosts_file(
-        self, update: Callable[[str, str], Awaitable[None]], body: Mapping[str, Any]
-    ) -> None:
-        """Call `update` with the ID and address of the request's endpoint.
-
-        The call succeeds even for an unknown endpoint, or if the journal cannot be read.
-        """
-        with suppress(WeaveError):
-            endpoint_id = protocol.read_endpoint_id(body)
-            await update(endpoint_id, self.journal.read_endpoint(endpoint_id).cidr.partition("/")[0])
 
 
 class UnusedDevices:

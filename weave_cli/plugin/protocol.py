@@ -38,6 +38,7 @@ INTERFACE_PREFIX: Final = "ethwe"
 OLD_POOL_ID: Final = "weavepool"
 
 _GENERIC: Final = "com.docker.network.generic"
+_INTERNAL: Final = "com.docker.network.internal"
 _GATEWAY: Final = "com.docker.network.gateway"
 _ADDRESS_TYPE: Final = "RequestAddressType"
 _ENDPOINT_NAME: Final = "com.docker.network.endpoint.name"
@@ -47,6 +48,8 @@ _CONNECTED_ROUTE: Final = 1
 _ID = re.compile(r"[0-9A-Za-z_-]{1,128}", re.ASCII)
 _MAC = re.compile(r"[0-9a-fA-F]{2}(:[0-9a-fA-F]{2}){5}", re.ASCII)
 _INTERFACE_NAME = re.compile(r"(?!\.{1,2}\Z)[!-$&-.0-9;-~]{1,15}")
+#: From Docker 29, this asks for any subnet of that size. A shorter prefix covers real addresses too.
+_UNSPECIFIED = re.compile(r"(0\.0\.0\.0|::)/([89]|\d{2,3})", re.ASCII)
 _POOL_ID = re.compile(r"weave-([0-9a-f:./]+)-([0-9a-f:./]+)", re.ASCII)
 
 
@@ -97,6 +100,7 @@ class CreateNetworkRequest(NamedTuple):
     options: Mapping[str, object]
     """The user's driver options, which network_config parses."""
     address_spaces: tuple[str, ...]
+    is_internal: bool = False
 
 
 class CreateEndpointRequest(NamedTuple):
@@ -144,6 +148,11 @@ def parse_pool_request(body: Body) -> PoolRequest:
     ipv6 = bool(body.get("V6")) or is_ipv6(pool)
     parse = parse_subnet6 if ipv6 else parse_subnet
     subnet = parse(pool) if pool else None
+    if subnet and _UNSPECIFIED.fullmatch(str(subnet)):
+        raise UsageError(
+            f"weave cannot choose a subnet of a given size ({subnet})",
+            hint="Give its address too, or use 'weave network create'.",
+        )
     ip_range = None
     if sub_pool:
         if subnet is None:
@@ -188,6 +197,7 @@ def parse_create_network(body: Body) -> CreateNetworkRequest:
         network_id=read_network_id(body),
         options=dict(options),
         address_spaces=tuple(_text(row, "AddressSpace") for row in data),
+        is_internal=Json(_object(body, "Options").get(_INTERNAL)).is_true,
     )
 
 

@@ -3,6 +3,9 @@
 Docker wastes 15 s on each `<driver>.sock` without a listener. So a socket file appears only when it is
 listening, replaces a dead one atomically, and is removed however the plugin ends. The files of sockets from
 systemd stay, because systemd keeps listening on them.
+
+Docker repeats a call intact only if it could not connect. So each connection carries one call, and the server
+responds on all established connections before it stops.
 """
 
 from __future__ import annotations
@@ -12,6 +15,7 @@ import json
 import logging
 import re
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from http import HTTPStatus
 from typing import Any, Final
 
@@ -37,8 +41,9 @@ DEADLINE_S: Final = 10.0
 _PORTS: Final = re.compile(rb'("com\.docker\.network\.(?:portmap|endpoint\.exposedports)":)\[[^]]*]')
 #: Docker sends all published and exposed ports of a container: 16 MB for the whole port range.
 _MAX_BODY_SIZE: Final = 1 << 26
-#: Idle connections stay open: closing one could coincide with Docker's next call.
-_KEEPALIVE_S: Final = 365 * 24 * 3600.0
+#: How long established connections may delay a stop. systemd kills the plugin after ten seconds.
+_DRAIN_LIMIT_S: Final = 5.0
+_POLL_S: Final = 0.01
 #: aiohttp waits twice this long before it cancels the calls in progress.
 _SHUTDOWN_LIMIT_S: Final = 0.5
 
@@ -79,7 +84,6 @@ class DriverServer:
             application,
             access_log=None,
             handler_cancellation=False,  # a call is completed even if Docker disconnects
-            keepalive_timeout=_KEEPALIVE_S,
             shutdown_timeout=_SHUTDOWN_LIMIT_S,
         )
         self._keeper: asyncio.Task[None] | None = None
@@ -106,22 +110,48 @@ class DriverServer:
         if previous is not None:
             previous.close()  # established connections stay open
 
-    def unlink(self) -> None:
-        """Remove the socket file permanently, unless another process has replaced it. Idempotent."""
+    def stop_accepting(self) -> None:
+        """Leave new calls to the next process: Docker repeats them, or they wait in systemd's socket.
+
+        Removes the socket file, unless it is systemd's or another process has replaced it. Idempotent.
+        """
         if self._keeper is not None:
             self._keeper.cancel()
-        if self._socket is not None:
+        if self._socket is not None and self._server is not None:
             self._socket.unlink(self.path)
+            # Closing the server would reset the connections that it has not accepted yet.
+            asyncio.get_running_loop().remove_reader(self._socket.socket)
 
     async def stop(self) -> None:
-        """Refuse new calls and finish those in progress."""
-        self.unlink()
+        """Refuse new calls, and finish those for which Docker has connected."""
+        self.stop_accepting()
         if self._server is not None:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_DRAIN_LIMIT_S):
+                    await self._drain()
             self._server.close()
+            self._server = None
         if self._runner.server is not None:
             await self._runner.cleanup()
 
+    async def _drain(self) -> None:
+        protocol_factory = self._runner.server
+        assert self._socket is not None and protocol_factory is not None
+        if not self._socket.belongs_to_systemd:
+            with suppress(OSError):  # the queue is empty
+                while True:
+                    connection, _ = self._socket.socket.accept()
+                    await asyncio.get_running_loop().connect_accepted_socket(protocol_factory, connection)
+        await asyncio.sleep(_POLL_S)  # asyncio registers the connections that it has just accepted
+        while protocol_factory.connections:  # noqa: ASYNC110
+            await asyncio.sleep(_POLL_S)
+
     async def _handle(self, request: web.Request) -> web.Response:
+        response = await self._dispatch(request)
+        response.force_close()
+        return response
+
+    async def _dispatch(self, request: web.Request) -> web.Response:
         name = request.match_info["call"]
         call = self._calls.get(name) if request.method == "POST" else None
         if call is None:

@@ -14,14 +14,14 @@ import logging
 import os
 import socket
 import time
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from weave_cli.base.errors import DockerError, StoreError
 from weave_cli.base.host_text import read_host_text
-from weave_cli.base.names import HOST_LINK_PREFIX, HOST_PROC_MOUNT
+from weave_cli.base.names import HOST_LINK_PREFIX, HOST_PROC_MOUNT, guest_link, host_link
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.tasks import in_thread
 from weave_cli.engine.async_client import AsyncDockerClient
@@ -34,7 +34,7 @@ log = logging.getLogger(__name__)
 
 #: Docker kills us after PLUGIN_STOP_GRACE_S, and we need time to exit.
 _LIMIT_S: Final = 75.0
-#: Time to wait for the next deletion. Docker kills containers that ignore the signal after ten seconds.
+#: Time to wait for the next deletion once no container is left. Docker may not know the other endpoints.
 _IDLE_LIMIT_S: Final = 15.0
 _POLL_S: Final = 0.1
 #: Docker releases the last address right after deleting the last endpoint.
@@ -96,29 +96,39 @@ def read_docker_ages(processes: str) -> Iterator[float]:
 async def drain_endpoints(
     journal: Journal, is_ending: Callable[[], Awaitable[bool]], *, limit_s: float = _LIMIT_S
 ) -> None:
-    """If Docker is shutting down, wait until all endpoints are deleted or the deletions stop."""
+    """If Docker is shutting down, wait until all endpoints are deleted, or only stale ones are left."""
     loop = asyncio.get_running_loop()
     ends_at = loop.time() + limit_s
     try:
         remaining = journal.list_endpoints(is_gone=False)
-        has_attached = any(name.startswith(HOST_LINK_PREFIX) for _, name in socket.if_nameindex())
+        has_attached = any(name.startswith(HOST_LINK_PREFIX) for name in _list_devices())
         if not (remaining or has_attached) or not await is_ending():
             return
         if has_attached:  # they have no endpoints, but the registrar must tell the router that they stop
             await asyncio.sleep(_SIGNALS_S)
         log.info("Docker is shutting down: waiting for endpoints to be deleted (%d left)", len(remaining))
-        deleted_at = loop.time()
-        while remaining and loop.time() < min(ends_at, deleted_at + _IDLE_LIMIT_S):
+        active_at = loop.time()
+        while remaining and loop.time() < min(ends_at, active_at + _IDLE_LIMIT_S):
             await asyncio.sleep(_POLL_S)
             before = remaining
             remaining = journal.list_endpoints(is_gone=False)
-            if len(remaining) < len(before):
-                deleted_at = loop.time()
+            if len(remaining) < len(before) or _has_container(remaining):
+                active_at = loop.time()
         await asyncio.sleep(_LAST_RELEASE_S)
         if remaining:
             log.warning("timed out waiting for endpoints to be deleted (%d left)", len(remaining))
     except StoreError as error:
         log.error("%s", error)
+
+
+def _has_container(endpoint_ids: Iterable[str]) -> bool:
+    """Whether a container still has the interface of one of these endpoints, however slowly it stops."""
+    devices = _list_devices()
+    return any(host_link(key) in devices and guest_link(key) not in devices for key in endpoint_ids)
+
+
+def _list_devices() -> set[str]:
+    return {name for _, name in socket.if_nameindex()}
 
 
 async def outlast_stopping_containers(

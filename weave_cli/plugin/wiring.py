@@ -44,10 +44,11 @@ from weave_cli.plugin.ipam.ipam_driver import IpamDriver
 from weave_cli.plugin.ipam.last_address import StartGuesser
 from weave_cli.plugin.ipam.local_endpoints import LocalEndpoints
 from weave_cli.plugin.ipam.remote_conflicts import RemoteConflicts
+from weave_cli.plugin.joins import Joins
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.lan_members import LanMembers
 from weave_cli.plugin.listener import DriverSocket
-from weave_cli.plugin.network_driver import Admission, Joins, NetworkDriver, UnusedDevices
+from weave_cli.plugin.network_driver import Admission, NetworkDriver, UnusedDevices
 from weave_cli.plugin.protocol import has_body
 from weave_cli.plugin.recovery.cleanup import Cleaner
 from weave_cli.plugin.recovery.container_restarter import ContainerRestarter
@@ -99,10 +100,8 @@ class Plugin:
             ipam=None if options.managed else Ipam(drivers, journal, self._is_in_use),
         )
         self._foreign = ForeignEndpoints(docker, journal, addresses.table, drivers)
-        # A systemd service gets its sockets from systemd.
-        is_container = self._is_container = not options.managed and all(
-            listener.inode is not None for listener in sockets.values()
-        )
+        is_service = any(listener.belongs_to_systemd for listener in sockets.values())
+        is_container = self._is_container = not options.managed and not is_service
         self._starts = StartGuesser(
             settings, docker, journal, addresses.table, drivers=drivers, defers_starts=is_container
         )
@@ -130,9 +129,7 @@ class Plugin:
             journal, self._ipam, self._cleaner, self._shared, RemoteConflicts(router), options.only_networks
         )
         hosts_files = HostsFiles(options.containers_directory)
-        self._joins = Joins(
-            journal, links, self._gateway, self._lan_members, hosts_files, options.wants_multicast_route
-        )
+        self._joins = Joins(journal, links, self._lan_members, hosts_files, options.wants_multicast_route)
         self._monitor.add_listener(self._resync)
         self._monitor.add_listener(self._unused_devices.retry_failed)
 
@@ -161,6 +158,7 @@ class Plugin:
             )
             if self._is_container and self._docker.away_s() == 0:
                 await outlast_stopping_containers(self._journal, self._stopping.is_stop_in_progress)
+            await self._joins.wait_for_pending()
         finally:
             await self.close()
 
@@ -183,6 +181,7 @@ class Plugin:
             self._addresses,
             self._endpoints,
             self._admission,
+            self._gateway,
             self._joins,
             self._unused_devices,
         ).calls()
@@ -198,11 +197,10 @@ class Plugin:
 
     async def close(self) -> None:
         for server in self._servers:
-            server.unlink()  # before anything that takes time
-        self._unused_devices.cancel()
+            server.stop_accepting()  # before anything that takes time
         await cancel(*self._tasks)
-        for server in self._servers:
-            await server.stop()
+        await asyncio.gather(*(server.stop() for server in self._servers))
+        self._unused_devices.cancel()
         await self._links.close()
         await self._addresses.close()
         await self._router.close()
@@ -316,7 +314,7 @@ class Plugin:
 def _require_body(call: CallHandler) -> CallHandler:
     """Reject a request that lost its body.
 
-    Docker 20.10 repeats a call whose connection broke, but with an empty body. Without this check RequestPool
+    Docker repeats a call whose connection broke, but with an empty body. Without this check RequestPool
     would return a pool that was not requested.
     """
 

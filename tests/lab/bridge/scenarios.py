@@ -24,6 +24,11 @@ class Scenario(NamedTuple):
     """A script that starts containers first: on weave, on a second host."""
 
 
+_INTERFACE_NAME = "com.docker.network.endpoint.ifname"
+#: At a start, Docker connects the networks in a random order. This is the order that can fail.
+_CONNECT_AS_ETH0 = f"""docker network create vpn >/dev/null
+    works docker network connect --driver-opt {_INTERFACE_NAME}=eth0 vpn one
+    docker rm -f one >/dev/null; docker network rm vpn >/dev/null"""
 _CONNECT_DURING_A_REQUEST = r"""serve one -p 8081:80; exec 3<>/dev/tcp/$HOST1/8081
 docker network connect zzz one
 printf 'GET / HTTP/1.0\r\n\r\n' >&3; timeout 10 cat <&3 2>/dev/null | grep served || echo lost
@@ -324,6 +329,16 @@ DIFFERENCES = {
         on_weave="fails",
         remedy="""NET=name=$NET,driver-opt=com.docker.network.endpoint.ifname=lan0 idle one
         works inside one ip link show lan0""",
+        since="28",
+    ),
+    "another interface is named eth0": Scenario(
+        f"""NET=name=$NET,driver-opt={_INTERFACE_NAME}=eth1 idle one
+        {_CONNECT_AS_ETH0}""",
+        "works",
+        difference="A container is also on a bridge network, whose `interface_name` is `eth0`",
+        on_weave="fails",
+        remedy=f"""$CREATE --internal closed >/dev/null; NET=closed idle one
+        {_CONNECT_AS_ETH0}; $REMOVE closed >/dev/null 2>&1""",
         since="28",
     ),
     "removing the network": Scenario(

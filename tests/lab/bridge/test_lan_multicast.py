@@ -11,7 +11,9 @@ from tests.lab.dns.probes import list_findings
 from tests.lab.systemd import boot_with_systemd
 
 _DATAGRAMS = f"python -I {Path(__file__).with_name('datagrams.py')}"
-_CREATE_LAN = "docker network create -d macvlan -o parent=eth0 --subnet 198.51.100.0/24 lan"
+_CREATE_LAN = (
+    "docker network create -d macvlan -o parent=eth0 --subnet 198.51.100.0/24 --gateway 198.51.100.1 lan"
+)
 
 
 def apply_fix(host, container):

@@ -4,7 +4,7 @@ from weave_cli.engine import networks
 
 
 def test_a_nameless_container_does_not_need_its_network(monkeypatch):
-    row = {"State": "dead", "NetworkSettings": {"Networks": {"shop": {"NetworkID": "id"}}}}
+    row = {"Id": "c", "State": "dead", "NetworkSettings": {"Networks": {"shop": {"NetworkID": "id"}}}}
     rows = [{**row, "Names": []}, {**row, "Names": ["/web"]}]
     monkeypatch.setattr(networks, "list_container_rows", lambda *_, **__: rows)
-    assert networks.list_stopped(None, "id") == ("web",)
+    assert networks.list_stopped(None, {"Id": "id"}) == ("web",)

@@ -12,13 +12,8 @@ import pytest
 from tests.fakes.docker_api import FakeDockerApi, running_docker
 from weave_cli.engine.client import open_docker
 from weave_cli.engine.facts import MAC_OPTION
-from weave_cli.engine.recovery import (
-    DisconnectedContainer,
-    failed_without_plugin,
-    list_disconnected,
-    list_failed,
-    list_failed_dependents,
-)
+from weave_cli.engine.reconnection import DisconnectedContainer, list_disconnected
+from weave_cli.engine.recovery import failed_without_plugin, list_failed, list_failed_dependents
 from weave_cli.router_api.aio import ROUTER_NOT_RUNNING
 
 _INSPECT = f"/containers/{'c' * 64}/json"
@@ -100,6 +95,7 @@ def add_stopped(api: FakeDockerApi, version: str, mode: str, endpoint: dict[str,
     details = {
         "Id": "c" * 64,
         "Name": "/db",
+        "State": {"Status": "exited"},
         "HostConfig": {"NetworkMode": mode},
         "NetworkSettings": {"Networks": {"weave": {"NetworkID": "", **endpoint}}},
         "Config": {"MacAddress": "02:00:00:00:00:11"},

@@ -32,7 +32,7 @@ from weave_cli.base.errors import DockerError
 from weave_cli.base.host_files import on_host
 from weave_cli.cli.dns_default import files as dns_default
 from weave_cli.deploy.host_config import HostConfig, config_path, read_config, write_config
-from weave_cli.engine.recovery import DisconnectedContainer
+from weave_cli.engine.reconnection import DisconnectedContainer
 from weave_cli.host.firewall.facts import Exposure
 from weave_cli.lifecycle import record
 from weave_cli.lifecycle.transaction import Goal, Phase, Snapshot, Transaction

@@ -126,7 +126,11 @@ def test_stop_keeps_the_network_of_a_stopped_container(engine: FakeEngine, setti
     engine.add_ours("weaveplugin")
     network = engine.add_network("weave", "weavemesh")
     engine.add_container("db", status="exited", member_of=network.id)
-    engine.add_container("cache", status="running", member_of=network.id)
+    engine.add_container("job", status="restarting", member_of=network.id)
+    engine.add_container("web", status="running", member_of=network.id)  # since the network was inspected
+    engine.add_container("gone", status="removing", member_of=network.id)
     reporter = apply(plan_stop_plugin, engine, settings)
-    assert reporter.notices == ["Network weave stays: stopped containers would not start without it: db."]
+    assert reporter.notices == [
+        "Network weave stays: stopped containers would not start without it: db, job, web."
+    ]
     assert len(engine.networks) == 1 and "remove spec" not in engine.calls

@@ -25,9 +25,10 @@ from weave_cli.plugin.ipam import local_endpoints
 from weave_cli.plugin.ipam.ipam_driver import IpamDriver
 from weave_cli.plugin.ipam.last_address import StartGuesser
 from weave_cli.plugin.ipam.remote_conflicts import RemoteConflicts
+from weave_cli.plugin.joins import Joins
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.lan_members import LanMembers
-from weave_cli.plugin.network_driver import Admission, Joins, NetworkDriver, UnusedDevices
+from weave_cli.plugin.network_driver import Admission, NetworkDriver, UnusedDevices
 from weave_cli.plugin.protocol import Pool
 from weave_cli.plugin.recovery.cleanup import Cleaner
 from weave_cli.plugin.shared_networks import SharedNetworks
@@ -147,10 +148,10 @@ async def running_drivers(
                     Mock(RemoteConflicts),
                     only_networks=(),
                 ),
+                gateway=Mock(GatewayKeeper, prepare=prepare_gateway),
                 joins=Joins(
                     journal,
                     links,
-                    Mock(GatewayKeeper, prepare=prepare_gateway),
                     Mock(LanMembers, may_include=lambda *_: asyncio.sleep(0, False)),
                     HostsFiles(""),
                     wants_multicast_route=True,

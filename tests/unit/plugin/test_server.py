@@ -16,6 +16,7 @@ import pytest
 
 from weave_cli.base.errors import HostError, RouterError, UsageError
 from weave_cli.engine.facts import MAC_OPTION
+from weave_cli.plugin.listener import DriverSocket
 from weave_cli.plugin.protocol import BadRequestError
 from weave_cli.plugin.server import DriverServer
 
@@ -96,14 +97,15 @@ async def running_server(tmp_path: Path, deadline_s: float = 5.0) -> AsyncIterat
         await server.stop()
 
 
-async def test_one_connection_serves_many_calls(tmp_path: Path) -> None:
+async def test_each_connection_serves_one_call(tmp_path: Path) -> None:
+    """Docker would otherwise send a later call on a connection that a stop has closed."""
     async with running_server(tmp_path) as server:
-        responses = await exchange(
-            server.path, docker_request("/A.Echo"), docker_request("/A.Echo", b'{"NetworkID":"n"}')
-        )
-        assert [status for status, _ in responses] == [200, 200]
-        assert [json.loads(body) for _, body in responses] == [{"Got": {}}, {"Got": {"NetworkID": "n"}}]
-        assert responses[0][1].endswith(b"\n")
+        reader, writer = await asyncio.open_unix_connection(server.path)
+        writer.write(docker_request("/A.Echo", b'{"NetworkID":"n"}'))
+        head, _, body = (await reader.read()).partition(b"\r\n\r\n")
+        writer.close()
+        assert b"Connection: close" in head.split(b"\r\n")
+        assert body == b'{"Got": {"NetworkID": "n"}}\n'
 
 
 @pytest.mark.parametrize(
@@ -207,29 +209,57 @@ async def test_malformed_http_is_refused_and_ends_the_connection(tmp_path: Path,
         assert re.findall(rb"HTTP/1\.[01] (\d+)", response) == [b"400"]
 
 
-@pytest.mark.parametrize("piece_size", [1, 1000])
-async def test_requests_may_be_split_or_joined(tmp_path: Path, piece_size: int) -> None:
-    requests = (
-        docker_request("/A.Unknown", b'{"skipped":1}')
-        + b"\r\nHEAD /A.Echo HTTP/1.1\r\nHost: \r\n\r\n"
-        + b"POST /A.Echo HTTP/1.1\r\nHost: \r\nTransfer-Encoding: chunked\r\n\r\n"
-        + b'3\r\n{"a\r\n4\r\n":1}\r\n0\r\n\r\n'
-        + b"POST /A.Echo HTTP/1.0\r\n\r\n"
-    )
-
+async def test_a_request_may_be_split(tmp_path: Path) -> None:
+    head = b"POST /A.Echo HTTP/1.1\r\nHost: \r\nTransfer-Encoding: chunked\r\n\r\n"
     async with running_server(tmp_path) as server:
         reader, writer = await asyncio.open_unix_connection(server.path)
-        for start in range(0, len(requests), piece_size):
-            writer.write(requests[start : start + piece_size])
+        for byte in head + b'3\r\n{"a\r\n4\r\n":1}\r\n0\r\n\r\n':
+            writer.write(bytes([byte]))
             await asyncio.sleep(0.001)
-        responses = re.split(rb"HTTP/1\.[01] ", await reader.read())[1:]
+        assert (await reader.read()).endswith(b'{"Got": {"a": 1}}\n')
         writer.close()
-        assert [(int(response[:3]), response.partition(b"\r\n\r\n")[2]) for response in responses] == [
-            (404, b"404 page not found\n"),
-            (404, b""),
-            (200, b'{"Got": {"a": 1}}\n'),
-            (200, b'{"Got": {}}\n'),
-        ]
+
+
+def connect(path: str) -> socket.socket:
+    """Connect without letting the event loop run."""
+    client = socket.socket(socket.AF_UNIX)
+    client.connect(path)
+    return client
+
+
+@pytest.mark.parametrize("iterations", range(5))
+async def test_stop_serves_a_connection_whose_call_comes_later(tmp_path: Path, iterations: int) -> None:
+    """iterations: how far the event loop has got with accepting it."""
+    async with running_server(tmp_path) as server:
+        await asyncio.sleep(0)
+        client = connect(server.path)
+        for _ in range(iterations):
+            await asyncio.sleep(0)
+        server.stop_accepting()
+        stopping = asyncio.create_task(server.stop())
+        reader, writer = await asyncio.open_unix_connection(sock=client)
+        await asyncio.sleep(0.05)
+        writer.write(docker_request("/A.Echo"))
+        assert (await reader.read()).startswith(b"HTTP/1.1 200 ")
+        writer.close()
+        await stopping
+
+
+async def test_a_call_waits_in_the_socket_of_systemd_for_the_next_process(tmp_path: Path) -> None:
+    path = str(tmp_path / "d.sock")
+    with socket.create_server(path, family=socket.AF_UNIX) as of_systemd:
+        of_systemd.setblocking(False)
+        old, new = (
+            DriverServer(path, CALLS, listener=DriverSocket(of_systemd.dup(), None)) for _ in range(2)
+        )
+        await old.start()
+        old.stop_accepting()
+        waiting = asyncio.create_task(exchange(path, docker_request("/A.Echo")))
+        await old.stop()
+        assert not waiting.done()
+        await new.start()
+        assert await waiting == [(200, b'{"Got": {}}\n')]
+        await new.stop()
 
 
 async def test_stop_completes_calls_even_if_docker_has_disconnected(tmp_path: Path) -> None:
@@ -245,7 +275,6 @@ async def test_stop_completes_calls_even_if_docker_has_disconnected(tmp_path: Pa
 
     server = DriverServer(str(tmp_path / "d.sock"), {"A.Wait": wait})
     await server.start()
-    idle_reader, idle = await asyncio.open_unix_connection(server.path)
     _, gone = await asyncio.open_unix_connection(server.path)
     gone.write(docker_request("/A.Wait", b'{"Client":"gone"}'))
     gone.close()
@@ -253,15 +282,15 @@ async def test_stop_completes_calls_even_if_docker_has_disconnected(tmp_path: Pa
     for _ in range(2):
         await started.get()
     stopping = asyncio.create_task(server.stop())
-    assert await idle_reader.read() == b""
-    idle.close()
+    await asyncio.sleep(0.05)
     may_finish.set()
     await stopping
     assert await waiting == [(200, b"{}\n")]
     assert sorted(finished) == ["gone", "waiting"]
 
 
-async def test_stop_cancels_a_call_that_hangs(tmp_path: Path) -> None:
+async def test_stop_cancels_a_call_that_hangs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("weave_cli.plugin.server._DRAIN_LIMIT_S", 0.05)
     started = asyncio.Event()
 
     async def hang(body: Mapping[str, Any]) -> dict[str, Any]:

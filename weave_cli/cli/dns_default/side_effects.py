@@ -64,15 +64,17 @@ def _is_cut_off(details: Facts, address: str, lans: set[str], without_gateway: C
         return False
     if pid := details["State"].get("Pid"):
         with suppress(ProcessLookupError):
-            return call_in_namespace(pid, partial(_is_routed_to_lan, address))
+            return call_in_namespace(pid, partial(_bypasses_host, address))
     # Among several gateways, the choice depends on Docker's version.
     return gateways <= lans
 
 
-def _is_routed_to_lan(address: str) -> bool:
+def _bypasses_host(address: str) -> bool:
     source = find_source(address)
+    if source is None:  # from Docker 29, a LAN network without `--gateway` gives no default route at all
+        return True
     addresses = dump_addresses(with_ipv6=True)
-    return source is not None and any(
+    return any(
         cidr.address == parse_any_address(source)
         for link in dump_links()
         if link.kind in LAN_DRIVERS

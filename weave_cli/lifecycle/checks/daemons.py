@@ -10,7 +10,13 @@ from typing import Any, Final
 from weave_cli.base.control_socket import TcpChanges
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import DockerError, HostError, UsageError
-from weave_cli.base.names import PLUGIN_CONTAINER, PLUGIN_DRIVERS, PROXY_CONTAINER, SWARM_DRIVER
+from weave_cli.base.names import (
+    DEFAULT_RANGE,
+    PLUGIN_CONTAINER,
+    PLUGIN_DRIVERS,
+    PROXY_CONTAINER,
+    SWARM_DRIVER,
+)
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings, is_older
 from weave_cli.daemon.options import Option
@@ -150,9 +156,7 @@ def check_daemon(
             active[0] if active else state.config.values("router")
         ):
             check_unused(client, parse_only_networks(listed))
-        ranges = [flags.IPALLOC_RANGE.get(instance.values) for instance in state.list_instances("router")]
-        if options.get(flags.IPALLOC_RANGE) not in ranges:
-            host.check_range(options.get(flags.IPALLOC_RANGE), reporter)
+        _check_range(host, options.get(flags.IPALLOC_RANGE), state, reporter)
     describe_daemon(component, config, settings)
     own = {
         (port.protocol, port.port) for values in active for port in _list_ports(component, values, settings)
@@ -161,6 +165,17 @@ def check_daemon(
         if (needed.protocol, needed.port) not in own:
             host.check_port(needed)
     return config
+
+
+def _check_range(host: Host, address_range: str | None, state: HostState, reporter: Reporter) -> None:
+    """Compare the range with the host's routes, unless a router already has it."""
+    if address_range in (flags.IPALLOC_RANGE.get(router.values) for router in state.list_instances("router")):
+        return
+    stored = state.config.get("router", flags.IPALLOC_RANGE)
+    had_default = "router" in state.config.daemons and stored in (None, DEFAULT_RANGE)
+    if address_range is None and had_default:
+        address_range = DEFAULT_RANGE  # the host has addresses in it, so it counts as a chosen one
+    host.check_range(address_range, reporter)
 
 
 def _check_router(

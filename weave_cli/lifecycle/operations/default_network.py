@@ -17,7 +17,7 @@ from weave_cli.deploy.observation import read_default_networks
 from weave_cli.engine import networks
 from weave_cli.engine.client import Docker
 from weave_cli.engine.docker_network import DockerNetwork
-from weave_cli.engine.recovery import DisconnectedContainer, list_disconnected, reconnect
+from weave_cli.engine.reconnection import DisconnectedContainer, list_disconnected, reconnect, start_if_due
 from weave_cli.lifecycle.operations.gateway_bridge import ensure_gateway_ipv6, ensure_gateway_settings
 from weave_cli.lifecycle.session import LaunchSession, Session
 from weave_cli.router_api.sync import RouterClient
@@ -94,6 +94,11 @@ def _reconnect_or_warn(
         reconnect(client, container, network)
     except DockerError as error:
         reporter.notice(f"WARNING: {error.message}\nTo reconnect it: {container.connect_command(network)}")
+        return
+    try:
+        start_if_due(client, container)
+    except DockerError as error:
+        reporter.notice(f"WARNING: {error.message}")
 
 
 def remove_old_network(session: Session, name: str) -> None:

@@ -104,7 +104,8 @@ class IpamDriver:
                 raise AddressInUseError(request.address)
             ipv4 = self._addresses.table.find_grant(request.container_name)  # Docker requests IPv4 first
             address = await _choose_ipv6(self._router, request, pool, ipv4)
-        elif request.is_gateway and request.address is None:
+        elif request.is_gateway and request.address in (None, pool.subnet.address):
+            # Docker 29 shows the placeholder, so tools that copy a network ask for it.
             address = pool.subnet.address
         else:
             address = await self._choose_ipv4(request, pool)

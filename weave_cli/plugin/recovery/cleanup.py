@@ -183,6 +183,8 @@ class Cleaner:
                 known = None  # an earlier release could not parse the options, and recorded the defaults
             if known and not known.has_multicast_fallback and MULTICAST_FALLBACK_OPTION in network.options:
                 known = known._replace(is_guess=True)  # 0.6.0 ignored that option
+            if known and network.is_internal and not known.is_internal:
+                known = known._replace(is_guess=True)  # 0.10.1 and earlier did not record that
             if network.driver not in self._drivers or (known is not None and not known.is_guess):
                 continue
             try:
@@ -200,4 +202,4 @@ class Cleaner:
                     " restart its containers on this host",
                     network.name,
                 )
-            self._journal.save_network(network.id, config)
+            self._journal.save_network(network.id, config._replace(is_internal=network.is_internal))

@@ -21,7 +21,12 @@ from weave_cli.base.names import host_link
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.client import Docker
 from weave_cli.engine.lookup import list_running
-from weave_cli.engine.recovery import DisconnectedContainer, finish_reconnect, prepare_reconnect, reconnect
+from weave_cli.engine.reconnection import (
+    DisconnectedContainer,
+    finish_reconnect,
+    prepare_reconnect,
+    reconnect,
+)
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.net.addresses import parse_address
 from weave_cli.plugin.journal import Journal

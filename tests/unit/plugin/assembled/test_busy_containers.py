@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from tests.fakes.docker_commands import RefusedError
-from weave_cli.engine import lookup, recovery
+from weave_cli.engine import lookup, reconnection
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.net.addresses import format_address
 from weave_cli.router_api import container_calls, endpoints
@@ -184,7 +184,7 @@ def test_repeated_reconnects_do_not_multiply_as_locks_end(host, monkeypatch):
 
     def list_disconnected(client, network):
         reads.append(network)
-        return recovery.list_disconnected(client, network)
+        return reconnection.list_disconnected(client, network)
 
     host.launch()
     names = [f"busy{number}" for number in range(5)]

@@ -53,6 +53,34 @@ def test_a_container_that_failed_without_the_router_is_started_when_that_returns
     assert list_running(host) == ["web"]
 
 
+def test_the_oldest_container_is_started_first(host):
+    names = ["db", "app", "web"]
+    host.launch()
+    for name in names:
+        host.docker.run(name, restart="always")
+    host.docker.stop(*names)
+    host.plugin.stop()
+    fail_to_start(host, *reversed(names))
+    started = []
+    host.engine.on_start = lambda container: started.append(container.name)
+    host.start_plugin()
+    assert started == names
+
+
+@pytest.mark.acts("restart a container on a recreated network")
+@pytest.mark.refrains("restart a container on a recreated network")
+def test_a_container_whose_start_failed_without_its_network_is_started_on_the_new_one(host):
+    host.launch()
+    for name, policy in {"failed": "always", "stopped": "always", "once": "no"}.items():
+        host.docker.run(name, restart=policy)
+        host.docker.stop(name)
+    host.docker.remove_network("weave")
+    fail_to_start(host, "failed", "once")
+    host.docker.prune_networks()
+    host.wait(5)
+    assert list_running(host) == ["failed"]
+
+
 def test_many_containers_get_their_last_addresses_without_probes_of_those_that_wait(host, monkeypatch):
     monkeypatch.setattr("weave_cli.plugin.ipam.last_address._BULK_START_THRESHOLD", 0)
     names = ("a", "b")

@@ -15,16 +15,30 @@ def list_sockets(host):
     return sorted(path.name for path in host.engine.plugin_directory.iterdir())
 
 
-def test_the_plugin_waits_for_the_containers_while_docker_shuts_down(host):
+@pytest.mark.parametrize("delay_s", [5, 70])
+def test_the_plugin_waits_for_the_containers_while_docker_shuts_down(host, delay_s):
     host.launch()
     host.docker.run("web")
     host.stop_docker()
     host.plugin.terminate()
-    host.wait(5)
+    host.wait(delay_s)
+    assert host.plugin.is_running
     host.complete(host.engine.stop(host.engine.containers["web"]))
     host.wait(1)
     assert not host.plugin.is_running
     assert host.kernel.list_ports() == []
+
+
+@pytest.mark.parametrize(("is_stale", "limit_s"), [(True, 16), (False, 76)])
+def test_the_wait_during_a_shutdown_is_limited(host, is_stale, limit_s):
+    host.launch()
+    host.docker.run("web")
+    if is_stale:
+        host.engine.forget(host.engine.containers["web"])
+    host.stop_docker()
+    host.plugin.terminate()
+    host.wait(limit_s)
+    assert not host.plugin.is_running
 
 
 def test_the_plugin_outlasts_a_container_that_is_stopped_with_it(host):
@@ -100,4 +114,5 @@ def test_all_sockets_disappear_before_a_call_in_progress_has_ended(host):
 def test_a_failed_start_leaves_no_socket(host):
     with pytest.raises(HostError, match="another process is already listening"):
         host.start_plugin(f"--socket={host.engine.plugin_directory}/weavemesh.sock")
+        host.plugin.stop()
     assert list_sockets(host) == []

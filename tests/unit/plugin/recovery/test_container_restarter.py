@@ -99,7 +99,7 @@ def test_restarts_containers_after_the_failed_one_that_they_need(
 def test_leaves_a_container_that_is_changed_while_it_waits_for_its_turn() -> None:
     async def scenario(engine: FakeEngine, monitor: RouterMonitor, restarter: ContainerRestarter) -> None:
         monitor.contact = cast(RouterInstance, object())
-        for name in ("last", "retired", "first"):  # Docker lists the newest one first
+        for name in ("first", "retired", "last"):
             add_stopped(engine, name, _PLUGIN_MISSING)
         engine.on_start = lambda _: engine.containers["retired"].host_config.clear()
         restarter.wake()

@@ -9,6 +9,7 @@ from typing import Final
 
 from weave_cli.base.escaping import quote_argument, quote_word
 from weave_cli.base.names import GLOBAL_DRIVER, MESH_DRIVER, PLUGIN_CONTAINER, PLUGIN_DRIVERS
+from weave_cli.cli.doctor.checks.lost_networks import check_lost_networks
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.daemon_commands import format_restart, format_start
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
@@ -19,7 +20,8 @@ from weave_cli.engine import lookup, networks
 from weave_cli.engine.attachments import list_networks_using
 from weave_cli.engine.client import Docker, read_engine_facts
 from weave_cli.engine.facts import OurContainer, read_networks, read_row_name
-from weave_cli.engine.recovery import list_disconnected, list_failed, list_failed_dependents
+from weave_cli.engine.reconnection import list_disconnected
+from weave_cli.engine.recovery import list_failed, list_failed_dependents
 from weave_cli.engine.start_order import list_keys, list_stages, select_dependents
 
 _OUR_SOCKETS: Final = (f"{MESH_DRIVER}.sock", f"{GLOBAL_DRIVER}.sock")
@@ -59,6 +61,7 @@ def check_plugin(context: CheckContext) -> Iterator[Finding]:
     elif plugin_networks:
         yield ok("plugin.networks", f"plugin networks: {names}")
         yield from _check_failed_starts(client)
+        yield from check_lost_networks(client)
     default = context.config.network_name if is_running and context.ipam and not context.config_error else ""
     if default and not networks.list_named(client, default):
         yield warning(
@@ -122,7 +125,7 @@ def _check_failed_starts(client: Docker) -> Iterator[Finding]:
     failed = [container for container in list_failed(client, network_ids) if not container.has_restart_policy]
     candidates = list(list_failed_dependents(client))
     dependents = select_dependents(candidates, list_keys(failed))
-    if names := [container.name for container in chain(*list_stages((*reversed(failed), *dependents)))]:
+    if names := [container.name for container in chain(*list_stages((*failed, *dependents)))]:
         yield note(
             "plugin.failed-starts",
             f"these containers failed to start while weave was not running: {', '.join(names)}",

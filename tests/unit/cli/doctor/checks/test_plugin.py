@@ -10,7 +10,7 @@ from weave_cli.cli.doctor.checks import plugin
 from weave_cli.cli.doctor.checks.plugin import check_plugin
 from weave_cli.daemon.plugin_options import CONTAINERS_MOUNT
 from weave_cli.engine import lookup, networks
-from weave_cli.engine.recovery import DisconnectedContainer
+from weave_cli.engine.reconnection import DisconnectedContainer
 
 
 @pytest.mark.parametrize(
@@ -43,6 +43,7 @@ def test_plugin(
         plugin,
         DIRECTORY=tmp_path,
         find_socket_state=Path.read_text,
+        check_lost_networks=lambda _: [],
         list_disconnected=lambda *_: [],
         list_failed_dependents=lambda _: [],
         list_networks_using=lambda *_: [],

@@ -1,0 +1,191 @@
+"""Connects containers to a network again, with the settings that they had on it.
+
+Docker removes networks that stopped containers use, and only accepts the same network ID when it starts them.
+They have to be connected to the new network of that name. The same holds for a container in a restart loop,
+which has no endpoint while it waits. Docker would end that loop at its next attempt.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from typing import Any, Final, NamedTuple
+from urllib.parse import quote
+
+from docker.errors import NotFound
+
+from weave_cli.base.escaping import quote_argument, quote_word
+from weave_cli.base.settings import is_older
+from weave_cli.engine.client import Docker, docker_errors
+from weave_cli.engine.facts import (
+    MAC_OPTION,
+    SHORT_ID_LENGTH,
+    STOPPED_STATUSES,
+    Facts,
+    has_restart_policy,
+    read_networks,
+)
+from weave_cli.engine.lookup import inspect_container, inspect_rows, list_container_rows, list_network_rows
+from weave_cli.engine.network_references import is_created_on, is_pinned_to_removed
+from weave_cli.engine.sdk import send_request
+
+#: API versions from which `--mac-address` is an endpoint setting, and from which inspect no longer shows it.
+_MAC_IN_ENDPOINT_SINCE: Final = "1.44"
+_MAC_HIDDEN_SINCE: Final = "1.52"
+#: Settings of an endpoint that Docker keeps for a stopped container.
+_PERSISTENT_SETTINGS: Final = ("IPAMConfig", "Links", "GwPriority")
+
+
+class DisconnectedContainer(NamedTuple):
+    """A container that must be connected to a network again."""
+
+    id: str
+    name: str
+    endpoint: Mapping[str, Any]
+    """EndpointSettings of Docker's API, as they were configured."""
+    is_lost: bool = False
+    """It was created with the ID of that network, and Docker will not start it on another one."""
+    is_restarting: bool = False
+    should_run: bool = False
+    """It has a restart policy, and its start has failed or will fail because the network was removed."""
+
+    def connect_command(self, network: str) -> str:
+        """Return the docker command that comes closest to `reconnect`."""
+        return " ".join(("docker network connect", *self.list_options(), quote_argument(network), self.name))
+
+    def list_options(self, *, keeps_ipv4: bool = True) -> Iterator[str]:
+        """Yield the endpoint's settings as options of `docker network connect`, quoted for a shell."""
+        fixed = self.endpoint.get("IPAMConfig") or {}
+        driver_options = self.endpoint.get("DriverOpts") or {}
+        values = {
+            "--ip": [fixed.get("IPv4Address")] if keeps_ipv4 else [],
+            "--ip6": [fixed.get("IPv6Address")],
+            "--link-local-ip": fixed.get("LinkLocalIPs"),
+            "--alias": self.endpoint.get("Aliases"),
+            "--link": self.endpoint.get("Links"),
+            "--gw-priority": [self.endpoint.get("GwPriority")],
+            "--driver-opt": [_quote_csv(f"{key}={value}") for key, value in driver_options.items()],
+        }
+        for option, given in values.items():
+            yield from (f"{option}={quote_word(str(value))}" for value in given or () if value)
+
+
+def _quote_csv(text: str) -> str:
+    """The docker command reads an option's value as a line of CSV."""
+    return '"{}"'.format(text.replace('"', '""')) if "," in text or '"' in text else text
+
+
+def list_disconnected(client: Docker, network: str) -> Iterator[DisconnectedContainer]:
+    """Yield the containers whose network of that name is gone."""
+    network_names = {row["Id"]: row["Name"] for row in list_network_rows(client)}
+    rows = list_container_rows(client, all=True, filters={"status": (*STOPPED_STATUSES, "restarting")})
+    lost: dict[str, bool] = {}
+    for row in rows:
+        entry = read_networks(row).get(network)
+        if entry is None:
+            continue
+        is_lost = _needs_network_id(client) and is_pinned_to_removed(row, network_names)
+        # One that never ran has no network ID yet, and joins the network of that name when it starts.
+        is_disconnected = bool(entry.get("NetworkID")) and entry["NetworkID"] not in network_names
+        if is_lost or is_disconnected:
+            lost[row["Id"]] = is_lost
+    for details in inspect_rows(client, (row for row in rows if row["Id"] in lost)).details:
+        if network not in read_networks(details):
+            continue  # a command and the plugin may be reconnecting it at the same time
+        is_restarting = details["State"]["Status"] == "restarting"
+        yield DisconnectedContainer(
+            id=details["Id"],
+            name=details["Name"].removeprefix("/"),
+            endpoint=_read_endpoint(client, details, network),
+            is_lost=lost[details["Id"]],
+            is_restarting=is_restarting,
+            should_run=has_restart_policy(details) and (is_restarting or _has_missed(details, network)),
+        )
+
+
+def _has_missed(details: Facts, network: str) -> bool:
+    """Whether the container has run before, and its last start failed because this network was gone."""
+    network_id = read_networks(details)[network].get("NetworkID")
+    state = details["State"]
+    return state["Status"] == "exited" and f"network {network_id} not found" in (state.get("Error") or "")
+
+
+def _needs_network_id(client: Docker) -> bool:
+    """Whether the engine looks up the network of `docker run --network` at every start, as from Docker 25."""
+    return not is_older(client.api_version, _MAC_IN_ENDPOINT_SINCE)
+
+
+def _read_endpoint(client: Docker, details: Facts, network: str) -> Mapping[str, Any]:
+    """Return the endpoint's configured settings, without the values that Docker assigned."""
+    endpoint: Mapping[str, Any] = details["NetworkSettings"]["Networks"][network]
+    kept = {key: endpoint[key] for key in _PERSISTENT_SETTINGS if endpoint.get(key)}
+    options = dict(endpoint.get("DriverOpts") or {})
+    if is_created_on(details, network) and (mac := _read_mac(client, details)):
+        options[MAC_OPTION] = mac
+    aliases = [alias for alias in endpoint.get("Aliases") or () if alias != details["Id"][:SHORT_ID_LENGTH]]
+    return {**kept, "DriverOpts": options, "Aliases": aliases}
+
+
+def _read_mac(client: Docker, details: Facts) -> str:
+    """Return the value of `--mac-address`; empty if there is none, or if Docker preserves it by itself.
+
+    For a stopped container it appears only in `Config`, and only before API version 1.52. So a newer engine
+    is asked in an older version that it still accepts.
+    """
+    if is_older(client.api_version, _MAC_IN_ENDPOINT_SINCE):
+        return ""
+    if is_older(client.api_version, _MAC_HIDDEN_SINCE):
+        return details["Config"].get("MacAddress") or ""
+    oldest = client.version().get("MinAPIVersion") or _MAC_IN_ENDPOINT_SINCE
+    version = _MAC_IN_ENDPOINT_SINCE if is_older(oldest, _MAC_IN_ENDPOINT_SINCE) else oldest
+    older_details = inspect_container(Docker(client.settings, version), details["Id"]) or details
+    return older_details["Config"].get("MacAddress") or ""
+
+
+def prepare_reconnect(client: Docker, container_id: str, network: str) -> DisconnectedContainer | None:
+    """Read the settings that a disconnection discards; None unless the container runs on that network."""
+    details = inspect_container(client, container_id)
+    if details is None or not details["State"]["Running"] or network not in read_networks(details):
+        return None
+    name = details["Name"].removeprefix("/")
+    return DisconnectedContainer(container_id, name, _read_endpoint(client, details, network))
+
+
+def reconnect(client: Docker, container: DisconnectedContainer, network: str) -> None:
+    """Connect the container to the current network of that name, with all settings of its endpoint."""
+    if container.is_restarting:  # Docker treats it as running, and would look for its endpoint
+        with docker_errors(f"stop container {container.name}"), suppress(NotFound):
+            client.api.stop(container.id)
+    _connect(client, container, network, disconnect_first=True)
+
+
+def start_if_due(client: Docker, container: DisconnectedContainer) -> bool:
+    """Start a reconnected container that should run, and return whether it was. Raises DockerError."""
+    if container.should_run:
+        with docker_errors(f"start container {container.name}"), suppress(NotFound):
+            client.api.start(container.id)
+            return True
+    return False
+
+
+def finish_reconnect(client: Docker, container: DisconnectedContainer, network: str) -> None:
+    """Connect the container if an interrupted `reconnect` has left it disconnected. Raises DockerError."""
+    details = inspect_container(client, container.id)
+    if details is None:
+        return
+    entry = read_networks(details).get(network)
+    # A failed connection can leave an entry without an endpoint.
+    if entry is None or (details["State"]["Running"] and not entry.get("EndpointID")):
+        _connect(client, container, network, disconnect_first=False)
+
+
+def _connect(
+    client: Docker, container: DisconnectedContainer, network: str, *, disconnect_first: bool
+) -> None:
+    # The container or the network may have been removed in the meantime.
+    with docker_errors(f"connect container {container.name} to network {network}"), suppress(NotFound):
+        if disconnect_first:
+            client.api.disconnect_container_from_network(container.id, network, force=True)
+        # The SDK's method does not support gateway priority.
+        body = {"Container": container.id, "EndpointConfig": dict(container.endpoint)}
+        send_request(client.api, "POST", f"/networks/{quote(network, safe='')}/connect", json=body)
