@@ -103,6 +103,8 @@ class DockerHost:
         self.proxy = Daemon(self, proxy_program, monkeypatch)
         #: What is registered with systemd-resolved.
         self.resolved = set()
+        #: The process outlasts its API during a shutdown.
+        self.has_docker_process = True
         self.http_address = f"127.0.0.1:{_reserve_port(stack)}"
         #: A port for the proxy.
         self.spare_port = _reserve_port(stack)
@@ -226,6 +228,7 @@ class DockerHost:
             "plugin.wiring.HOST_FILES": root,
             "plugin.recovery.failure_times.HOST_FILES": root,
             "plugin.recovery.failure_times.read_docker_ages": lambda _: [3600.0],
+            "plugin.shutdown.read_docker_ages": lambda _: [3600.0] if self.has_docker_process else [],
             # It measures how long Docker takes to respond, in real time.
             "plugin.ipam.last_address.StartGuesser._find_locked": self._find_locked,
             "proxy.program.install_wrapper": partial(install_wrapper, root / "wait"),

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from datetime import UTC, datetime, timedelta
 from typing import Any, Final, NamedTuple
 from urllib.parse import quote
 
@@ -34,6 +35,8 @@ _MAC_IN_ENDPOINT_SINCE: Final = "1.44"
 _MAC_HIDDEN_SINCE: Final = "1.52"
 #: Settings of an endpoint that Docker keeps for a stopped container.
 _PERSISTENT_SETTINGS: Final = ("IPAMConfig", "Links", "GwPriority")
+#: Docker waits up to a minute before a restart. A container that has been down for longer may be retired.
+_RECENT: Final = timedelta(minutes=2)
 
 
 class DisconnectedContainer(NamedTuple):
@@ -47,7 +50,7 @@ class DisconnectedContainer(NamedTuple):
     """It was created with the ID of that network, and Docker will not start it on another one."""
     is_restarting: bool = False
     should_run: bool = False
-    """It has a restart policy, and its start has failed or will fail because the network was removed."""
+    """It was in a restart loop, which the removal of the network has ended or will end."""
 
     def connect_command(self, network: str) -> str:
         """Return the docker command that comes closest to `reconnect`."""
@@ -99,15 +102,19 @@ def list_disconnected(client: Docker, network: str) -> Iterator[DisconnectedCont
             endpoint=_read_endpoint(client, details, network),
             is_lost=lost[details["Id"]],
             is_restarting=is_restarting,
-            should_run=has_restart_policy(details) and (is_restarting or _has_missed(details, network)),
+            should_run=has_restart_policy(details) and (is_restarting or _has_just_missed(details, network)),
         )
 
 
-def _has_missed(details: Facts, network: str) -> bool:
-    """Whether the container has run before, and its last start failed because this network was gone."""
+def _has_just_missed(details: Facts, network: str) -> bool:
+    """Whether the container ran a moment ago, and its next start failed because this network was gone."""
     network_id = read_networks(details)[network].get("NetworkID")
     state = details["State"]
-    return state["Status"] == "exited" and f"network {network_id} not found" in (state.get("Error") or "")
+    return (
+        state["Status"] == "exited"
+        and f"network {network_id} not found" in (state.get("Error") or "")
+        and datetime.now(UTC) - datetime.fromisoformat(state["FinishedAt"]) < _RECENT
+    )
 
 
 def _needs_network_id(client: Docker) -> bool:

@@ -57,6 +57,7 @@ class NetworkKeeper:
                 self._due.add(network)
                 self._late_reconnects.start(self._reconnect(network))
 
+        reconnected = []
         for container in await self._docker.read_many(
             lambda client: list(list_disconnected(client, network)), repeat
         ):
@@ -79,7 +80,9 @@ class NetworkKeeper:
                     f" {container.connect_command(network)}",
                 )
             else:
-                await self._start_if_due(container)
+                reconnected.append(container)
+        for container in reversed(reconnected):  # oldest first
+            await self._start_if_due(container)
 
     async def _start_if_due(self, container: DisconnectedContainer) -> None:
         try:

@@ -159,7 +159,7 @@ class NetworkDriver:
     async def _prepare_gateway(self, request: CreateEndpointRequest) -> None:
         config = self.journal.find_network(request.network_id)
         if config is None or not config.is_internal:
-            await self.gateway.prepare(request.cidr)
+            await self.gateway.prepare("" if request.address is None else request.cidr)
 
     async def delete_endpoint(self, body: Mapping[str, Any]) -> Reply:
         endpoint_id = protocol.read_endpoint_id(body)

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import os
 import socket
 import time
@@ -34,7 +35,7 @@ log = logging.getLogger(__name__)
 
 #: Docker kills us after PLUGIN_STOP_GRACE_S, and we need time to exit.
 _LIMIT_S: Final = 75.0
-#: Time to wait for the next deletion once no container is left. Docker may not know the other endpoints.
+#: Time to wait for the next deletion, before checking whether one can still come.
 _IDLE_LIMIT_S: Final = 15.0
 _POLL_S: Final = 0.1
 #: Docker releases the last address right after deleting the last endpoint.
@@ -48,6 +49,8 @@ _SHUTDOWN_GAP_S: Final = 0.5
 #: Allowance for the delay in noticing the closed stream, and in checking the processes.
 _SLACK_S: Final = 1.0
 
+_Check = Callable[[], Awaitable[bool]]
+
 
 async def is_docker_ending(docker: AsyncDockerClient, settings: Settings) -> bool:
     """Whether Docker shuts down. After a crash it also stops containers, but makes no more calls for them.
@@ -60,6 +63,12 @@ async def is_docker_ending(docker: AsyncDockerClient, settings: Settings) -> boo
         and not await has_docker_started(within_s=away_s + _SLACK_S)
         and not await is_docker_reachable(settings)
     )
+
+
+async def is_docker_still_ending(settings: Settings) -> bool:
+    """Whether more calls can come. Docker may only have been slow, and with live-restore it exits at once."""
+    is_running = await has_docker_started(within_s=math.inf)
+    return is_running and not await is_docker_reachable(settings)
 
 
 async def is_docker_reachable(settings: Settings, timeout_s: float = _API_TIMEOUT_S) -> bool:
@@ -94,11 +103,9 @@ def read_docker_ages(processes: str) -> Iterator[float]:
 
 
 async def drain_endpoints(
-    journal: Journal, is_ending: Callable[[], Awaitable[bool]], *, limit_s: float = _LIMIT_S
+    journal: Journal, is_ending: _Check, is_still_ending: _Check, *, limit_s: float = _LIMIT_S
 ) -> None:
-    """If Docker is shutting down, wait until all endpoints are deleted, or only stale ones are left."""
-    loop = asyncio.get_running_loop()
-    ends_at = loop.time() + limit_s
+    """If Docker is shutting down, wait until it has deleted the endpoints of all containers."""
     try:
         remaining = journal.list_endpoints(is_gone=False)
         has_attached = any(name.startswith(HOST_LINK_PREFIX) for name in _list_devices())
@@ -107,33 +114,46 @@ async def drain_endpoints(
         if has_attached:  # they have no endpoints, but the registrar must tell the router that they stop
             await asyncio.sleep(_SIGNALS_S)
         log.info("Docker is shutting down: waiting for endpoints to be deleted (%d left)", len(remaining))
-        active_at = loop.time()
-        while remaining and loop.time() < min(ends_at, active_at + _IDLE_LIMIT_S):
-            await asyncio.sleep(_POLL_S)
-            before = remaining
-            remaining = journal.list_endpoints(is_gone=False)
-            if len(remaining) < len(before) or _has_container(remaining):
-                active_at = loop.time()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(limit_s):
+                await _wait_for_deletions(journal, is_still_ending)
         await asyncio.sleep(_LAST_RELEASE_S)
-        if remaining:
+        if remaining := journal.list_endpoints(is_gone=False):
             log.warning("timed out waiting for endpoints to be deleted (%d left)", len(remaining))
     except StoreError as error:
         log.error("%s", error)
 
 
-def _has_container(endpoint_ids: Iterable[str]) -> bool:
-    """Whether a container still has the interface of one of these endpoints, however slowly it stops."""
+async def _wait_for_deletions(journal: Journal, is_still_ending: _Check) -> None:
+    clock = asyncio.get_running_loop().time
+    began = active_at = clock()
+    remaining = set(journal.list_endpoints(is_gone=False))
+    doubtful = remaining - _select_in_containers(remaining)  # these are being deleted, or are stale
+    while remaining:
+        await asyncio.sleep(_POLL_S)
+        before = remaining
+        remaining = set(journal.list_endpoints(is_gone=False))
+        if clock() > began + _IDLE_LIMIT_S:
+            remaining -= doubtful
+        if len(remaining) < len(before):
+            active_at = clock()
+        elif clock() > active_at + _IDLE_LIMIT_S:
+            if not _select_in_containers(remaining) or not await is_still_ending():
+                return
+            active_at = clock()  # a container is slow to stop
+
+
+def _select_in_containers(endpoint_ids: Iterable[str]) -> set[str]:
+    """Return the endpoints whose interface is in a container."""
     devices = _list_devices()
-    return any(host_link(key) in devices and guest_link(key) not in devices for key in endpoint_ids)
+    return {key for key in endpoint_ids if host_link(key) in devices and guest_link(key) not in devices}
 
 
 def _list_devices() -> set[str]:
     return {name for _, name in socket.if_nameindex()}
 
 
-async def outlast_stopping_containers(
-    journal: Journal, is_stop_in_progress: Callable[[], Awaitable[bool]]
-) -> None:
+async def outlast_stopping_containers(journal: Journal, is_stop_in_progress: _Check) -> None:
     """If other containers are being stopped with the plugin, wait until none of them needs it."""
     loop = asyncio.get_running_loop()
     signalled_by = loop.time() + QUIET_S

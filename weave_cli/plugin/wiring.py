@@ -56,7 +56,12 @@ from weave_cli.plugin.recovery.fingerprints import read_fingerprints, save_finge
 from weave_cli.plugin.registrar import PluginRegistrar
 from weave_cli.plugin.server import CallHandler, DriverServer, always
 from weave_cli.plugin.shared_networks import SharedNetworks
-from weave_cli.plugin.shutdown import drain_endpoints, is_docker_ending, outlast_stopping_containers
+from weave_cli.plugin.shutdown import (
+    drain_endpoints,
+    is_docker_ending,
+    is_docker_still_ending,
+    outlast_stopping_containers,
+)
 from weave_cli.plugin.stopping_containers import StoppingContainers
 from weave_cli.plugin.veth_pairs import VethPairs
 from weave_cli.router_api.aio import AsyncRouterClient
@@ -154,7 +159,11 @@ class Plugin:
             self._tasks.add(saving)
             await asyncio.gather(
                 asyncio.wait([saving], timeout=_FINGERPRINTS_WAIT_S),
-                drain_endpoints(self._journal, partial(is_docker_ending, self._docker, self._settings)),
+                drain_endpoints(
+                    self._journal,
+                    partial(is_docker_ending, self._docker, self._settings),
+                    partial(is_docker_still_ending, self._settings),
+                ),
             )
             if self._is_container and self._docker.away_s() == 0:
                 await outlast_stopping_containers(self._journal, self._stopping.is_stop_in_progress)

@@ -130,7 +130,7 @@ def _processes_and_connections(hosts: tuple[LabHost, LabHost]) -> list[str]:
 def _devices(host: LabHost) -> set[str]:
     """All devices except those of isolated networks, which are removed after a minute without containers.
 
-    The gateway bridge is also left out: the first Join creates it, and it stays.
+    The gateway bridge is also left out: the first endpoint creates it, and it stays.
     """
     return set(host.run("ip -o link | cut -d: -f2 | grep -vE 'weave(br|vx|tp)-|docker_gwbridge'").split())
 

@@ -26,7 +26,7 @@ def test_drain_ends_if_docker_keeps_running_or_time_is_up(
 
     async def run() -> None:
         async with asyncio.timeout(20):
-            await drain_endpoints(journal, is_docker_ending, limit_s=limit_s)
+            await drain_endpoints(journal, is_docker_ending, is_docker_ending, limit_s=limit_s)
 
     asyncio.run(run())
     assert journal.list_endpoints(is_gone=False) == ["e"]
@@ -61,9 +61,12 @@ def test_drain_continues_while_endpoints_are_deleted(tmp_path: Path, monkeypatch
     journal = Journal(str(tmp_path / "plugin.db"))
     for name in "abcd":
         journal.save_endpoint(name, "n", "10.32.0.1/12")
+    monkeypatch.setattr("weave_cli.plugin.shutdown._select_in_containers", set)
 
     async def run() -> None:
-        task = asyncio.create_task(drain_endpoints(journal, lambda: asyncio.sleep(0, True)))
+        task = asyncio.create_task(
+            drain_endpoints(journal, lambda: asyncio.sleep(0, True), lambda: asyncio.sleep(0, False))
+        )
         for name in "abc":
             await asyncio.sleep(10)
             journal.mark_endpoint_gone(name)

@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from tests.fakes.docker_commands import RefusedError
+from tests.fakes.docker_commands import RefusedError, send_request
 from weave_cli.base.errors import HostError, StoreError
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.doctor.checks.lost_networks import check_lost_networks
@@ -74,6 +74,16 @@ def test_a_disk_that_fills_up_after_create_endpoint_costs_only_the_route(host, m
     monkeypatch.setattr(Journal, "save_join", refuse(StoreError("disk is full")))
     host.docker.run("web")
     assert [host.kernel.links[port].routes for port in host.kernel.list_ports()] == [()]
+
+
+def test_an_endpoint_with_a_malformed_address_causes_no_internal_error(host):
+    host.launch()
+    body = {"NetworkID": "n1", "EndpointID": "e1", "Interface": {"Address": "nonsense"}}
+    path = host.engine.plugin_directory / "weavemesh.sock"
+    assert (
+        b"internal error"
+        not in host.complete(send_request(path, "POST", "/NetworkDriver.CreateEndpoint", body))[1]
+    )
 
 
 def delay_joins(host, monkeypatch, delay_s):
@@ -152,6 +162,8 @@ def test_doctor_names_a_container_that_has_lost_another_network(host, monkeypatc
     assert seen == "container web has lost a network at its last start"
     assert fix.startswith("# docker network connect NETWORK web && docker start web")
     host.docker.connect("weave", "web")
+    assert list(diagnose(host)) == [seen], "another weave network proves nothing"
+    host.docker.start("web")
     assert diagnose(host) == {}
 
 

@@ -71,11 +71,12 @@ def test_the_oldest_container_is_started_first(host):
 @pytest.mark.refrains("restart a container on a recreated network")
 def test_a_container_whose_start_failed_without_its_network_is_started_on_the_new_one(host):
     host.launch()
-    for name, policy in {"failed": "always", "stopped": "always", "once": "no"}.items():
+    for name, policy in {"failed": "always", "stopped": "always", "once": "no", "retired": "always"}.items():
         host.docker.run(name, restart=policy)
         host.docker.stop(name)
     host.docker.remove_network("weave")
-    fail_to_start(host, "failed", "once")
+    host.engine.containers["retired"].finished_at = "2020-01-01T00:00:00.123456789Z"
+    fail_to_start(host, "failed", "once", "retired")
     host.docker.prune_networks()
     host.wait(5)
     assert list_running(host) == ["failed"]

@@ -29,15 +29,37 @@ def test_the_plugin_waits_for_the_containers_while_docker_shuts_down(host, delay
     assert host.kernel.list_ports() == []
 
 
-@pytest.mark.parametrize(("is_stale", "limit_s"), [(True, 16), (False, 76)])
-def test_the_wait_during_a_shutdown_is_limited(host, is_stale, limit_s):
+@pytest.mark.parametrize(
+    ("change", "limit_s"),
+    [
+        pytest.param(lambda host: None, 76, id="the container never stops"),
+        pytest.param(lambda host: host.engine.forget(host.engine.containers["web"]), 16, id="stale endpoint"),
+        pytest.param(lambda host: host.start_docker(), 16, id="Docker was only slow"),
+        pytest.param(lambda host: setattr(host, "has_docker_process", False), 16, id="live-restore"),
+    ],
+)
+def test_the_wait_during_a_shutdown_is_limited(host, change, limit_s):
     host.launch()
     host.docker.run("web")
-    if is_stale:
-        host.engine.forget(host.engine.containers["web"])
     host.stop_docker()
     host.plugin.terminate()
-    host.wait(limit_s)
+    change(host)
+    host.wait(limit_s - 2)
+    assert host.plugin.is_running
+    host.wait(4)
+    assert not host.plugin.is_running
+
+
+def test_a_stale_endpoint_adds_no_wait_after_a_slow_container(host):
+    host.launch()
+    for name in ("db", "stale"):
+        host.docker.run(name)
+    host.engine.forget(host.engine.containers["stale"])
+    host.stop_docker()
+    host.plugin.terminate()
+    host.wait(25)
+    host.complete(host.engine.stop(host.engine.containers["db"]))
+    host.wait(1)
     assert not host.plugin.is_running
 
 

@@ -35,16 +35,15 @@ def check_lost_networks(client: Docker) -> Iterator[Finding]:
     names = {network["Id"]: network["Name"] for network in networks}
     ours = {network["Name"] for network in networks if network["Driver"] in PLUGIN_DRIVERS}
     rows = list_container_rows(client, all=True)
-    missing = {row["Id"]: _find_missing(row, names, ours) for row in rows}
-    suspects = (row for row in rows if missing[row["Id"]] or ours.isdisjoint(read_by_name(row, names)))
     failed = {
         details["Id"]
-        for details in inspect_rows(client, filter(_may_have_failed, suspects)).details
+        for details in inspect_rows(client, filter(_may_have_failed, rows)).details
         if _FAILED_JOIN.search(details["State"].get("Error") or "")
     }
-    for row in reversed(rows):
-        if read_row_name(row) and (missing[row["Id"]] or row["Id"] in failed):
-            yield _describe(row, missing[row["Id"]], has_failed=row["Id"] in failed)
+    for row in filter(read_row_name, reversed(rows)):
+        missing = _find_missing(row, names, ours)
+        if missing or row["Id"] in failed:
+            yield _describe(row, missing, has_failed=row["Id"] in failed)
 
 
 def _find_missing(row: Facts, names: Mapping[str, str], ours: Collection[str]) -> str:
