@@ -132,6 +132,10 @@ def list_obstacles(client: Docker) -> Iterator[Obstacle]:
         names = {row["Id"]: row["Names"][0].removeprefix("/") for row in lookup.list_container_rows(client)}
         running = sorted(names.get(key, key[:12]) for key in endpoints)
         yield Obstacle("containers use it", f"docker stop {' '.join(running)}", is_command=True)
+    if (bridge := inspect_gateway(client)) and (stopped := networks.list_stopped(client, bridge)):
+        yield Obstacle(
+            "stopped containers could not start on a new one", f"disconnect {', '.join(stopped)} from it"
+        )
 
 
 def describe_fix(obstacles: list[Obstacle]) -> str:
@@ -207,7 +211,11 @@ def restore_gateway_bridge(session: Session) -> None:
 
 
 def _restore_if_unused(session: Session, bridge: Facts) -> None:
-    if not _depends_on_weave(bridge) or bridge.get("Containers"):
+    if (
+        not _depends_on_weave(bridge)
+        or bridge.get("Containers")
+        or networks.list_stopped(session.client, bridge)
+    ):
         return
     if REPLACED_LABEL not in bridge["Labels"] and not is_replaceable(session.client, bridge):
         return
