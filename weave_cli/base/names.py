@@ -75,6 +75,9 @@ RUN_LABEL: Final = "works.weave.run"
 SHARED_LABEL: Final = "works.weave.network"
 #: On the containers of `weave connectivity test`; the value identifies the run.
 TEST_LABEL: Final = "works.weave.test"
+#: On our containers, or Watchtower would try to pull their image, which is in no registry. It is not on the
+#: image, because images that users derive from ours would inherit it.
+NO_UPDATE_LABELS: Final = {"com.centurylinklabs.watchtower.enable": "false"}
 
 #: A writable mount of the host's /proc/sys/net in our containers, where the usual path is read-only.
 SYSCTL_NET_MOUNT: Final = "/weave/sys/net"

@@ -20,14 +20,14 @@ from typing import Any, Final
 import requests
 from docker import APIClient
 
-from weave_cli import __version__
 from weave_cli.base.control_socket import ROUTER_DIRECTORY
 from weave_cli.base.errors import DockerError
 from weave_cli.base.interrupts import undone_by, uninterruptible
-from weave_cli.base.names import COMPONENT_LABEL, LABEL, PLUGIN_SOCKET_DIRECTORY, SYSCTL_NET_MOUNT
+from weave_cli.base.names import PLUGIN_SOCKET_DIRECTORY, SYSCTL_NET_MOUNT
 from weave_cli.base.settings import Settings
 from weave_cli.deploy.extra_options import add_to_host_config, parse_extra_options
 from weave_cli.deploy.helper_request import HelperRequest, pack_request
+from weave_cli.deploy.own_containers import make_labels
 from weave_cli.deploy.specs import STOP_GRACE_S
 from weave_cli.engine.client import docker_api
 from weave_cli.engine.errors import QueryError, unreachable
@@ -160,7 +160,7 @@ def make_container_config(settings: Settings, image: str) -> dict[str, Any]:
             "WEAVE_CIDR=none",  # so that a proxy leaves it alone
             *(f"{name}={value}" for name, value in extra.environment.items()),
         ],
-        "Labels": {**extra.labels, LABEL: __version__, COMPONENT_LABEL: "helper"},
+        "Labels": make_labels("helper", extra.labels),
         "AttachStdin": True,
         "AttachStdout": True,
         "AttachStderr": True,

@@ -21,6 +21,7 @@ from weave_cli.base.names import (
     HTTP_ADDRESS,
     LABEL,
     MESH_PORT,
+    NO_UPDATE_LABELS,
     OPTIONS_LABEL,
     ROUTER_CONTAINER,
     TUN_CONTROL,
@@ -210,7 +211,11 @@ def _find_extra_options(client: Docker, component: Component, copy: ContainerCop
         del extra["RestartPolicy"]
     if (log := extra.get("LogConfig")) and not LOG_LIMITS.items() <= (log["Config"] or {}).items():
         extra |= {"log driver": log["Type"], "log options": [*map("=".join, (log["Config"] or {}).items())]}
-    extra["labels"] = [f"{key}={text}" for key, text in config["Labels"].items() if not key.startswith(LABEL)]
+    extra["labels"] = [
+        f"{key}={text}"
+        for key, text in config["Labels"].items()
+        if not key.startswith(LABEL) and NO_UPDATE_LABELS.get(key) != text
+    ]
     image = copy.get("image_id", config["Image"])  # the resumer of 0.2.0 has no ID
     if lookup.has_image(client, image):  # otherwise the image's variables cannot be told apart
         inherited = lookup.read_image_environment(client, image)

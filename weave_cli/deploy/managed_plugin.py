@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 from docker.errors import NotFound
 
-from weave_cli import __version__
-from weave_cli.base.names import COMPONENT_LABEL, LABEL, SWARM_DRIVER
+from weave_cli.base.names import SWARM_DRIVER
+from weave_cli.deploy.own_containers import make_labels
 from weave_cli.deploy.tar_streams import add_member, drain
 from weave_cli.engine.client import Docker, docker_errors, ignoring_error
 from weave_cli.engine.lookup import find_managed
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 #: Docker's timeout for a call to the plugin; the plugin's own is 10 s (plugin/server.py).
 _CALL_TIMEOUT_S: Final = 30
 #: Labels of the exported container; if we are killed, it is removed like a stale helper.
-_LABELS: Final = {LABEL: __version__, COMPONENT_LABEL: "helper"}
+_LABELS: Final = make_labels("helper")
 _CHUNK_SIZE: Final = 1 << 20
 #: Files that Docker adds to each container, and its mount points.
 _EXCLUDED: Final = frozenset({".dockerenv", "dev/console", "dev/pts", "dev/shm"})

@@ -8,10 +8,9 @@ from contextlib import suppress
 
 from docker.types import LogConfig
 
-from weave_cli import __version__
 from weave_cli.base.errors import DockerError
-from weave_cli.base.names import COMPONENT_LABEL, LABEL, image_name
-from weave_cli.deploy.own_containers import PROBE_PREFIX, remove_container, start_container
+from weave_cli.base.names import COMPONENT_LABEL, image_name
+from weave_cli.deploy.own_containers import PROBE_PREFIX, make_labels, remove_container, start_container
 from weave_cli.deploy.specs import Mount
 from weave_cli.engine.client import Docker, docker_errors
 from weave_cli.engine.errors import QueryError
@@ -58,7 +57,7 @@ def _create_probe(client: Docker, mount: Mount) -> str:
             image_name(),
             command=["python", "--version"],
             name=f"{PROBE_PREFIX}{secrets.token_hex(6)}",
-            labels={LABEL: __version__, COMPONENT_LABEL: "helper"},
+            labels=make_labels("helper"),
             environment={"WEAVE_CIDR": "none"},
             host_config=host_config,
         )

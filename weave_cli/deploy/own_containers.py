@@ -20,7 +20,7 @@ from docker.utils import version_lt
 from weave_cli import __version__
 from weave_cli.base.error_codes import Code, ExitStatus
 from weave_cli.base.errors import DockerError
-from weave_cli.base.names import COMPONENT_LABEL, LABEL, PASSWORD_FILE, image_name
+from weave_cli.base.names import COMPONENT_LABEL, LABEL, NO_UPDATE_LABELS, PASSWORD_FILE, image_name
 from weave_cli.base.secret_files import CONTAINER_KEY
 from weave_cli.base.settings import RESTARTED
 from weave_cli.deploy.extra_options import ExtraOptions, add_to_host_config
@@ -71,6 +71,11 @@ def choose_restart_policy(extra: ExtraOptions, *, restarts: bool) -> dict[str, A
     return dict(extra.host_config.get("RestartPolicy", _ALWAYS if restarts else NO_RESTART))
 
 
+def make_labels(component: str, others: Mapping[str, str] | None = None) -> dict[str, str]:
+    """Return the labels for a container of ours. `others` cannot replace those that identify it."""
+    return {**NO_UPDATE_LABELS, **(others or {}), LABEL: __version__, COMPONENT_LABEL: component}
+
+
 def create_container(client: Docker, spec: ContainerSpec, *, is_staged: bool = False) -> str:
     """Create a container with its password file, but do not start it. Returns the full id.
 
@@ -104,7 +109,7 @@ def create_container(client: Docker, spec: ContainerSpec, *, is_staged: bool = F
             image_name(),
             command=list(spec.command),
             name=spec.name,
-            labels={**spec.extra.labels, **spec.labels, LABEL: __version__, COMPONENT_LABEL: spec.component},
+            labels=make_labels(spec.component, {**spec.extra.labels, **spec.labels}),
             environment={**environment, **spec.extra.environment},
             stop_timeout=PLUGIN_STOP_GRACE_S if spec.component == "plugin" else STOP_GRACE_S,
             host_config=host_config,

@@ -16,12 +16,17 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
-from weave_cli import __version__
-from weave_cli.base.names import COMPONENT_LABEL, LABEL
+from weave_cli.base.names import COMPONENT_LABEL
 from weave_cli.base.settings import HOST_ROOT, Settings
 from weave_cli.deploy.container_copies import ContainerCopy, create_from_config, read_file
 from weave_cli.deploy.helper_container import make_container_config
-from weave_cli.deploy.own_containers import kill_container, remove_container, rename_container, write_file
+from weave_cli.deploy.own_containers import (
+    kill_container,
+    make_labels,
+    remove_container,
+    rename_container,
+    write_file,
+)
 from weave_cli.deploy.specs import LOG_LIMITS
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker, docker_errors
@@ -45,7 +50,7 @@ def make_job_config(settings: Settings, image: str, module: str, component: str)
             f"DOCKER_HOST=unix://{settings.docker_socket}",
             f"{HOST_ROOT}=/proc/1/root",
         ],
-        "Labels": {LABEL: __version__, COMPONENT_LABEL: component},
+        "Labels": make_labels(component),
         **dict.fromkeys(("AttachStdin", "OpenStdin", "StdinOnce"), False),
     }
     # Writable, so that the record can be copied into it, and with a log in case it fails.

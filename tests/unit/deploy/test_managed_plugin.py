@@ -105,7 +105,7 @@ def test_leftover_export_container_counts_as_stale_helper(monkeypatch: pytest.Mo
     with pytest.raises(KeyboardInterrupt):
         create_managed(client, CONFIG, image="weave-cli:1")
     (leftover,) = engine.containers.values()
-    assert leftover.labels == {LABEL: __version__, COMPONENT_LABEL: "helper"}
+    assert leftover.labels.items() >= {LABEL: __version__, COMPONENT_LABEL: "helper"}.items()
 
 
 def test_disabling_and_removing_are_idempotent() -> None:

@@ -18,8 +18,10 @@ from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError, UsageError
 from weave_cli.base.names import LABEL
 from weave_cli.base.settings import Settings, read_settings
+from weave_cli.deploy.host_config import HostConfig
 from weave_cli.deploy.image import builder
 from weave_cli.deploy.launch_options import Component, LaunchOptions, make_launch_options
+from weave_cli.deploy.legacy import add_daemons
 from weave_cli.deploy.own_containers import AlreadyRunningError, NameInUseError, RestartingError
 from weave_cli.host.system.listeners import INVISIBLE_OWNER
 from weave_cli.lifecycle.checks import ports
@@ -250,6 +252,21 @@ def test_password_is_only_in_a_file_of_the_container(engine: FakeEngine, setting
     assert engine.containers["weaveplugin"].files == {}
     visible = repr((router.command, router.labels, router.host_config, router.environment))
     assert "s3cret" not in visible
+
+
+@pytest.mark.parametrize("given", ["", "true"])
+def test_daemons_opt_out_of_watchtower_unless_the_user_sets_the_label(
+    engine: FakeEngine, settings: Settings, given: str
+) -> None:
+    label = "com.centurylinklabs.watchtower.enable"
+    arguments = "--memory=1g" + (f" --label={label}={given}" if given else "")
+    settings = settings.with_launch_variables({**settings.launch_variables, "WEAVE_DOCKER_ARGS": arguments})
+    _launch(engine, settings)
+    assert engine.containers["weave"].labels[label] == (given or "false")
+    assert engine.containers["weaveplugin"].labels[label] == "false"
+    # If the stored options are lost, our own label must not become one of the user's.
+    recovered = add_daemons(engine.client, settings, HostConfig()).values("router")["WEAVE_DOCKER_ARGS"]
+    assert (label in recovered) == bool(given)
 
 
 def test_launch_without_password_writes_no_password_file(engine: FakeEngine, settings: Settings) -> None:

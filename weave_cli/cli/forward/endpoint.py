@@ -16,14 +16,13 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
-from weave_cli import __version__
 from weave_cli.attach.container import AttachOptions, attach
 from weave_cli.base.errors import DockerError
-from weave_cli.base.names import COMPONENT_LABEL, LABEL
 from weave_cli.base.settings import Settings
 from weave_cli.cli.forward.frames import PING_INTERVAL_S, SILENCE_LIMIT_S
 from weave_cli.cli.output.progress import Progress
 from weave_cli.deploy.helper_container import create_container, remove_container, start_container
+from weave_cli.deploy.own_containers import make_labels
 from weave_cli.engine import lookup
 from weave_cli.engine.client import open_docker
 from weave_cli.engine.streams import open_stream
@@ -101,7 +100,7 @@ def _make_config(image: str, network: str) -> dict[str, Any]:
         "Cmd": _PROGRAM,
         "User": "65534",
         "Env": ["WEAVE_CIDR=none"],  # so that a proxy leaves it alone
-        "Labels": {LABEL: __version__, COMPONENT_LABEL: "helper"},
+        "Labels": make_labels("helper"),
         "AttachStdin": True,
         "AttachStdout": True,
         "OpenStdin": True,

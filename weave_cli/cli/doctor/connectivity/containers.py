@@ -10,7 +10,14 @@ from dataclasses import dataclass
 from weave_cli.attach.container import AttachOptions, attach
 from weave_cli.base.errors import HostError, WeaveError
 from weave_cli.base.interrupts import uninterruptible
-from weave_cli.base.names import MESH_DRIVER, PLUGIN_DRIVERS, SHARED_KEY_OPTION, SHARED_LABEL, TEST_LABEL
+from weave_cli.base.names import (
+    MESH_DRIVER,
+    NO_UPDATE_LABELS,
+    PLUGIN_DRIVERS,
+    SHARED_KEY_OPTION,
+    SHARED_LABEL,
+    TEST_LABEL,
+)
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.deploy.own_containers import remove_container
@@ -71,7 +78,7 @@ def two_containers(
                     command=["python", "-c", "import signal; signal.pause()"],
                     name=name,
                     hostname=hostname,
-                    labels={TEST_LABEL: run_id},
+                    labels={**NO_UPDATE_LABELS, TEST_LABEL: run_id},
                     environment={"WEAVE_CIDR": "none"},
                     host_config=host_config,
                 )["Id"]
