@@ -25,6 +25,7 @@ from weave_cli.base.settings import Settings
 from weave_cli.engine.client import Docker, docker_api
 from weave_cli.engine.errors import QueryError, UnexpectedResponseError
 from weave_cli.engine.facts import (
+    SHORT_ID_LENGTH,
     Facts,
     OurContainer,
     RunningContainer,
@@ -132,6 +133,19 @@ def list_container_rows(
     """Return the rows of `docker ps`, newest first. `all` includes stopped containers."""
     lists = _to_lists(filters or {})
     return _list(docker, "containers", lambda api: api.containers(all=all, filters=lists))
+
+
+def find_container_row(docker: Docker | Settings, name: str) -> dict[str, Any] | None:
+    """Return the row of the container with this name or ID, running or not.
+
+    Unlike `inspect`, this does not take a name such as `db` for the start of an ID.
+    """
+    rows = list_container_rows(docker, all=True, filters={"name": name})  # also matches parts of names
+    rows = [row for row in rows if read_row_name(row) == name]
+    if not rows and len(name) >= SHORT_ID_LENGTH:
+        rows = list_container_rows(docker, all=True, filters={"id": name})
+        rows = [row for row in rows if row["Id"].startswith(name)]
+    return next(iter(rows), None)
 
 
 def list_newest_rows(

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
@@ -31,6 +33,53 @@ def greeting(host: LabHost, port: int) -> str:
 
 def wait_for_name(host: LabHost, container: str) -> None:
     until(lambda: container in host.run("weave report"), 20, f"{host.name} knows {container}")
+
+
+@contextmanager
+def _forwarding(host: LabHost, target: str) -> Iterator[int]:
+    """Run `weave forward`, and yield its local port."""
+    with host.terminal(f"exec weave forward {target}:7000 0") as terminal:
+        output = terminal.wait_for(r"Forwarding 127.0.0.1:\d+ ")
+        yield int(output.rpartition("127.0.0.1:")[2].split()[0])
+
+
+def test_forwarding_to_a_lan_takes_no_address_there(launched_pair: tuple[LabHost, LabHost]) -> None:
+    host, neighbour = launched_pair
+    subnet = host.run("echo ${HOST1%.*}")
+    host.run(
+        f"docker network create -d macvlan -o parent=eth0 --subnet {subnet}.0/24 --gateway {subnet}.254 lan"
+    )
+    start_server(host, "pihole", f"--net lan --ip {subnet}.53")
+    members = "docker network inspect lan -f '{{range .Containers}}{{.Name}} {{end}}'"
+    with _forwarding(host, "pihole") as port:
+        assert host.run(members).split() == ["pihole"]
+        assert greeting(host, port) == "pihole"
+        # The sidecar keeps the former namespace alive.
+        host.run("docker run -d --init --net container:pihole busybox sleep 1d && docker restart -t 0 pihole")
+        until(lambda: greeting(host, port) == "pihole", 20, "the restarted container is reached")
+
+    start_server(neighbour, "printer", "--net host")
+    with _forwarding(host, "$HOST2") as port:
+        assert host.run(members).split() == ["pihole"]
+        assert greeting(host, port) == "printer"
+    until(lambda: has_no_helper(host), 30, "Docker has removed the helpers")
+
+
+def test_forwarding_to_a_wildcard_and_to_a_name_that_starts_several_ids(launched_host: LabHost) -> None:
+    host = launched_host
+    shared = "docker ps -aq | cut -c1 | sort | uniq -d | head -1 | grep ."
+    name = host.run(
+        f"until {shared}; do docker create --net none busybox >/dev/null || exit; done", timeout=180
+    )
+    start_server(host, "web", f"--net weave --network-alias {name}")
+    host.run("weave dns-add web -h '*.app.weave.local'")
+    wait_for_name(host, "*.app.weave.local")
+    for target in (name, "x.app.weave.local"):
+        with _forwarding(host, target) as port:
+            assert greeting(host, port) == "web"
+            opted_out = "docker ps -q --filter label=com.centurylinklabs.watchtower.enable=false"
+            assert host.run(opted_out) == host.run("docker ps -q --filter label=works.weave")
+    until(lambda: has_no_helper(host), 30, "Docker has removed the helpers")
 
 
 @pytest.mark.night

@@ -25,6 +25,7 @@ from weave_cli.base.error_codes import Code, ExitStatus
 from weave_cli.base.errors import DockerError, HostError, RouterError, WeaveError
 from weave_cli.base.host_port import join_host_port
 from weave_cli.base.settings import Settings, adopt_environment, read_settings
+from weave_cli.cli.forward import lan
 from weave_cli.cli.forward.endpoint import EndpointContainer
 from weave_cli.cli.forward.frames import (
     PING_INTERVAL_S,
@@ -129,7 +130,7 @@ class _Resolver:
         if is_address(self._name):  # this works while the router is stopped
             return Directory(networks=networks, only_networks=read_only_networks())
         report = read_report(self._settings)
-        container = lookup.inspect_container(self._settings, self._name)
+        container = lookup.find_container_row(self._settings, self._name)
         if "DNS" not in report and container is None:
             raise RouterError(
                 f"cannot look up {self._name}: the router was launched without weaveDNS",
@@ -152,10 +153,13 @@ class _Relay:
     """
 
     def __init__(self, link: TunnelLink, settings: Settings, request: RelayRequest) -> None:
+        self._settings = settings
         self._request = request
         self._tunnel = Tunnel(link)
         self._resolver = _Resolver(settings, request)
         self._endpoint = EndpointContainer(settings, request.image)
+        #: The target's network, if the endpoint container must not join it.
+        self._lan = ""
         self._actions: queue.SimpleQueue[Action] = queue.SimpleQueue()
         self._wake_reader, self._wake_writer = os.pipe()
         self._watched: dict[int, Action] = {self._wake_reader: self._run_action}
@@ -199,6 +203,11 @@ class _Relay:
 
     def _set_up(self) -> Action:
         destination = self._resolver.resolve()
+        ready = partial(self._tunnel.send, Frame(Kind.READY, payload=encode_destination(destination)))
+        rows = lookup.list_network_rows(self._settings)
+        if not all(lan.may_take_address(row) for row in rows if row["Name"] == destination.network):
+            self._lan = destination.network
+            return ready
         stream = self._endpoint.start(destination.network, self._request.address_spec)
 
         def on_exit() -> None:
@@ -208,7 +217,7 @@ class _Relay:
 
         def announce() -> None:
             self._watched[stream.fileno()] = on_exit
-            self._tunnel.send(Frame(Kind.READY, payload=encode_destination(destination)))
+            ready()
 
         return announce
 
@@ -229,7 +238,11 @@ class _Relay:
         )
 
     def _dial(self, address: str) -> socket.socket:
-        sock = self._endpoint.create_socket(socket.AF_INET6 if is_ipv6(address) else socket.AF_INET)
+        family = socket.AF_INET6 if is_ipv6(address) else socket.AF_INET
+        if self._lan:
+            sock = lan.create_socket(self._settings, self._lan, address, family)
+        else:
+            sock = self._endpoint.create_socket(family)
         try:
             sock.settimeout(_CONNECT_TIMEOUT_S)
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)

@@ -11,14 +11,14 @@ from weave_cli.base.errors import UsageError
 from weave_cli.base.names import ALL_DRIVERS
 from weave_cli.cli.forward.frames import Destination
 from weave_cli.net.addresses import is_in_subnets, is_ipv6, normalize_ip, parse_any_address, parse_any_cidr
+from weave_cli.net.dns_names import find_wildcard
 from weave_cli.net.networks import is_host_only
 from weave_cli.router_api.container_records import Health, list_scoped_names
-from weave_cli.router_api.report.dns import Dns
+from weave_cli.router_api.report.dns import Dns, list_live_names
 
 Row = Mapping[str, Any]
 
 _NOT_SERVING: Final = frozenset(health.value for health in Health if not health.is_serving)
-_SHORT_ID_LENGTH: Final = 12
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -30,7 +30,7 @@ class Directory:
     dns: Dns | None = None
     own_peer: str = ""
     container: Row | None = None
-    """Docker's result for inspecting the name."""
+    """The container that has the name or ID, as Docker lists it."""
     only_networks: Sequence[str] = ()
     containers: Sequence[Row] = ()
     """With `only_networks`: all containers, running or not, as Docker lists them."""
@@ -88,9 +88,14 @@ def _list_candidates(name: str, network: str | None, directory: Directory) -> li
         rows = [row for row in directory.networks if not network or row["Name"] == network]
         shared = [row for row in rows if _spans_hosts(row)]
         return [Candidate(find_network(address, shared) or find_network(address, rows), address)]
-    known = [] if directory.dns is None else look_up(name.lower().rstrip("."), directory.dns, directory)
+    known = []
+    if directory.dns is not None:
+        folded = name.lower().rstrip(".")
+        known = look_up(folded, directory.dns, directory)
+        if not known and directory.container is None:
+            known = _look_up_wildcard(folded, directory.dns, directory)
     # Docker's own networks count only on request, or for a container that weave does not know.
-    return [*known, *(_list_local(name, directory.container) if network or not known else ())]
+    return [*known, *(_list_local(directory.container) if network or not known else ())]
 
 
 def look_up(name: str, dns: Dns, directory: Directory) -> list[Candidate]:
@@ -127,9 +132,20 @@ def look_up(name: str, dns: Dns, directory: Directory) -> list[Candidate]:
     return explicit if explicit and name != short else [*explicit, *scoped]
 
 
-def _list_local(name: str, container: Row | None) -> Iterator[Candidate]:
-    # Docker also matches ID prefixes, and `db` is one.
-    if container is None or not (container["Name"] == f"/{name}" or len(name) >= _SHORT_ID_LENGTH):
+def _look_up_wildcard(name: str, dns: Dns, directory: Directory) -> list[Candidate]:
+    """A wildcard for the whole domain covers only names that are given with the domain."""
+    suffix = "." + dns["Domain"].lower().strip(".")
+    omitted = "" if name.endswith(suffix) else suffix
+    hostnames = {entry["Hostname"].lower().rstrip(".") for entry in list_live_names(dns)}
+
+    def find_entries(other: str) -> list[Candidate]:
+        return look_up(other + omitted, dns, directory) if other + omitted in hostnames else []
+
+    return list(find_wildcard(name, find_entries))
+
+
+def _list_local(container: Row | None) -> Iterator[Candidate]:
+    if container is None:
         return
     for network, endpoint in (container["NetworkSettings"]["Networks"] or {}).items():
         for address in filter(None, (endpoint.get("IPAddress"), endpoint.get("GlobalIPv6Address"))):

@@ -73,7 +73,6 @@ class Home:
         monkeypatch.setattr(relay, "read_only_networks", lambda: self.report.get("OnlyNetworks", []))
         monkeypatch.setattr(lookup, "list_network_rows", lambda _: self.networks)
         monkeypatch.setattr(lookup, "list_container_rows", lambda *_, **__: list(self.containers.values()))
-        monkeypatch.setattr(lookup, "inspect_container", lambda *_: None)
 
     def forward(self, name: str, network: str = "") -> Any:
         """Return a function that says where the next connection goes."""

@@ -7,9 +7,11 @@ from typing import Any
 
 import pytest
 
+from tests.fakes.docker_engine import FakeEngine
 from weave_cli.base.errors import UsageError
 from weave_cli.cli.forward.actions import parse_target
 from weave_cli.cli.forward.targets import Directory, find_destination
+from weave_cli.engine.lookup import find_container_row
 from weave_cli.router_api.report.dns import DnsContainer, DnsEntry
 
 
@@ -131,12 +133,53 @@ def test_name_is_refused(name: str, given: str | None, message: str, hint: str) 
     assert hint in (error.value.hint or "")
 
 
-def test_a_container_on_a_docker_network_is_found_by_its_name_but_not_by_a_short_id_prefix() -> None:
-    settings = {"Networks": {"bridge": {"IPAddress": "172.17.0.2"}}}
-    directory = replace(DIRECTORY, container={"Id": "bad1", "Name": "/plain", "NetworkSettings": settings})
-    assert find_destination("plain", None, directory) == ("bridge", ("172.17.0.2",))
+def _with_names(**addresses: str) -> Directory:
+    assert DIRECTORY.dns is not None
+    entries = [*(DIRECTORY.dns["Entries"] or ()), *(entry(*pair) for pair in addresses.items())]
+    return replace(DIRECTORY, dns={**DIRECTORY.dns, "Entries": entries})
+
+
+_WILDCARDS = _with_names(**{"*": "10.32.1.1", "*.app": "10.32.1.2", "b.app": "10.32.1.3"})
+
+
+@pytest.mark.parametrize(
+    ("name", "address"),
+    [
+        ("x.app.weave.local", "10.32.1.2"),
+        ("Y.x.App.weave.local.", "10.32.1.2"),
+        ("x.app", "10.32.1.2"),
+        ("x.weave.local", "10.32.1.1"),
+        ("b.app.weave.local", "10.32.1.3"),
+        ("db.shop.weave.local", "10.48.0.2"),
+    ],
+)
+def test_a_wildcard_covers_the_names_that_have_no_other_meaning(name: str, address: str) -> None:
+    assert find_destination(name, None, _WILDCARDS).addresses == (address,)
+
+
+@pytest.mark.parametrize("name", ["x", "example.com", "x.b.app.weave.local"])
+def test_a_wildcard_covers_no_more_than_in_weavedns(name: str) -> None:
     with pytest.raises(UsageError, match="no running container"):
-        find_destination("bad", None, directory)
+        find_destination(name, None, _WILDCARDS)
+
+
+def test_a_container_on_a_docker_network_is_found_and_comes_before_a_wildcard() -> None:
+    settings = {"Networks": {"bridge": {"IPAddress": "172.17.0.2"}}}
+    directory = replace(_WILDCARDS, container={"Id": "bad1", "NetworkSettings": settings})
+    assert find_destination("my.app", None, directory) == ("bridge", ("172.17.0.2",))
+
+
+def test_a_container_is_found_by_its_name_or_id_but_not_by_a_short_id_prefix() -> None:
+    engine = FakeEngine()
+    engine.add("web").id = "db1".ljust(64, "0")
+    engine.add("old-db", is_running=False).id = "db2".ljust(64, "0")
+    names = ("db", "db1", "db1000000000", "old-db", "old", "web")
+    rows = {name: find_container_row(engine.client, name) for name in names}
+    assert {name: row["Names"] for name, row in rows.items() if row} == {
+        "db1000000000": ["/web"],
+        "old-db": ["/old-db"],
+        "web": ["/web"],
+    }
 
 
 def test_targets_are_parsed() -> None:

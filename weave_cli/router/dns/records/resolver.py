@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Final, NamedTuple, TypeVar
 
 from weave_cli.base.names import EXTERN_OWNER, PeerName
+from weave_cli.net.dns_names import find_wildcard, split_name
 from weave_cli.net.roles import Role
 from weave_cli.router.dns.records.own_service import OwnService, find_own_service, is_service_name
 from weave_cli.router.dns.records.services import NameUse
@@ -186,13 +187,7 @@ class NameResolver:
         return own.admits(record) or own.is_succeeded_by(record, networks)
 
     def _find_wildcard(self, name: str) -> Sequence[NameEntry]:
-        """The wildcard of the closest ancestor that has one, unless a closer ancestor exists (RFC 4592)."""
-        for _, ancestor in _split(fold_relative(name)):
-            if entries := self._names.find(f"*.{ancestor}."):
-                return entries
-            if self._names.find(f"{ancestor}."):
-                break
-        return ()
+        return find_wildcard(fold_relative(name), lambda other: self._names.find(f"{other}."))
 
     def _find_endpoints(self, entry: NameEntry) -> list[EndpointRecord]:
         record = self._records.find_record(entry.origin, entry.container_id)
@@ -280,7 +275,7 @@ class NameResolver:
         if members := [m for m in self._follow_links(name, client) if not client.is_blocked(m.endpoint)]:
             return members
         members = [m for m in self._records.find_name(name) if client.get().is_on(m.endpoint.network_id)]
-        for short_name, network in _split(name):
+        for short_name, network in split_name(name):
             named = self._records.find_name(short_name)
             # A container named `www` must not make a new client wait for www.example.com.
             if named and self._records.has_network(network):
@@ -293,7 +288,7 @@ class NameResolver:
         return [member for member in members if not client.is_blocked(member.endpoint)]
 
     def _follow_links(self, name: str, client: _LazyClient) -> Iterator[Member]:
-        for alias, network in ((name, ""), *_split(name)):
+        for alias, network in ((name, ""), *split_name(name)):
             for _, endpoint in self._records.find_link(alias):
                 is_named = network in ("", fold_relative(endpoint.network_name))
                 if is_named and endpoint.interface in client.get().client.interfaces:
@@ -366,11 +361,3 @@ def _format_id_name(member: Member) -> str:
 def _prefer(items: Sequence[T], is_preferred: Callable[[T], bool]) -> Sequence[T]:
     """The preferred items, or all if there is none."""
     return [item for item in items if is_preferred(item)] or items
-
-
-def _split(name: str) -> Iterator[tuple[str, str]]:
-    """Each way to split a name in two at a dot, from the left. An escaped dot is part of its label."""
-    labels = name.split(".")
-    for count in range(1, len(labels)):
-        if not labels[count - 1].endswith("\\"):
-            yield ".".join(labels[:count]), ".".join(labels[count:])

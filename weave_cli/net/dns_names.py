@@ -1,0 +1,29 @@
+"""The structure of DNS names, which weaveDNS and `weave forward` must read in the same way. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import TypeVar
+
+T = TypeVar("T")
+
+
+def split_name(name: str) -> Iterator[tuple[str, str]]:
+    """Each way to split a name in two at a dot, from the left. An escaped dot is part of its label."""
+    labels = name.split(".")
+    for count in range(1, len(labels)):
+        if not labels[count - 1].endswith("\\"):
+            yield ".".join(labels[:count]), ".".join(labels[count:])
+
+
+def find_wildcard(name: str, find_entries: Callable[[str], Sequence[T]]) -> Sequence[T]:
+    """The wildcard of the closest ancestor that has one, unless a closer ancestor exists (RFC 4592).
+
+    The name, and those that are passed to `find_entries`, have no final dot.
+    """
+    for _, ancestor in split_name(name):
+        if entries := find_entries(f"*.{ancestor}"):
+            return entries
+        if find_entries(ancestor):
+            break
+    return ()
