@@ -51,8 +51,14 @@ def firewalls_on(host: LabHost, *, with_nft: bool = True) -> Iterator[None]:
 
 def run_nft(host: LabHost, arguments: str) -> str:
     """Run nft on a host that does not have it."""
+    return host.run(f"{find_nft()} {arguments}")
+
+
+def find_nft() -> str:
+    """Return a command that runs the unpacked nft."""
     root = _prepare()
-    return host.run(f"LD_LIBRARY_PATH=$(echo {root}/usr/lib/*-linux-gnu) {root}/usr/sbin/nft {arguments}")
+    (libraries,) = root.glob("usr/lib/*-linux-gnu")
+    return f"env LD_LIBRARY_PATH={libraries} {root}/usr/sbin/nft"
 
 
 def start_firewalld(host: LabHost) -> None:

@@ -1,10 +1,14 @@
-"""A host with RHEL 8's program names, a dead log collector, odd bytes, and a Docker network on its LAN."""
+"""A host with RHEL 8's program names, a dead log collector, odd bytes, and a Docker network on its LAN.
+
+Another has rules of nft in the tables of iptables.
+"""
 
 import json
 
 import pytest
 
 from tests.lab.checks import until
+from tests.lab.firewalls import run_nft
 from tests.lab.operations import list_problems, wait_for_connections
 
 #: In an overlay, the character device 0:0 hides a file.
@@ -63,3 +67,19 @@ def test_weave_works_or_says_why_not(spare_pair):
     host.run("weave expose")
     host.run("weave reset --force")
     assert host.sh("(iptables-save; ip6tables-save) | grep -a WEAVE").stdout == ""
+
+
+@pytest.mark.plain_hosts
+def test_weave_works_beside_native_nftables_rules(spare_host):
+    host = spare_host
+    run_nft(host, "insert rule ip nat POSTROUTING ip saddr 10.8.0.0/24 masquerade")
+    host.run("weave launch --proxy=false", timeout=300)
+    run_nft(host, "insert rule ip filter FORWARD ct state invalid drop")
+    host.run("weave relaunch --recreate router", timeout=300)
+    host.run("docker run --rm --net=weave busybox true", timeout=120)
+    assert list_problems(host) == []
+
+    host.run("weave reset", timeout=120)
+    rules = run_nft(host, "list ruleset")
+    assert "WEAVE" not in rules
+    assert "10.8.0.0/24 masquerade" in rules and "ct state invalid drop" in rules

@@ -11,7 +11,7 @@ import pytest
 
 from weave_cli.deploy.image import libraries
 from weave_cli.host import changes
-from weave_cli.host.firewall import iptables
+from weave_cli.host.firewall import iptables, plans
 from weave_cli.host.firewall.chains import wanted_chains
 from weave_cli.host.firewall.facts import FirewallFacts
 from weave_cli.host.firewall.guest_bridges import plan_exception
@@ -75,8 +75,8 @@ def test_firewall_rules(random, tmp_path, monkeypatch):
     listing = iptables.list_rules(iptables.NFT)
     assert len(listing) == len(lines) + len(others)
     assert iptables.find_docker_bridges(listing, ["eth0", "shop0"]) == ("shop0",)
-    assert iptables.plan_repair(listing, chains) == []
-    assert iptables.plan_removal(listing, chains) == iptables.plan_removal(lines, chains)
+    assert plans.plan_repair(listing, chains) == []
+    assert plans.plan_removal(listing, chains) == plans.plan_removal(lines, chains)
     assert with_router_facts(FirewallFacts(), listing) == facts
     assert plan_exception(listing, "eth0") == plan_exception(lines, "eth0")
     assert [blocker.rule.number for blocker in find_blockers(listing, "INPUT", [("tcp", 7000)], "")] == [3]

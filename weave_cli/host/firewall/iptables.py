@@ -10,7 +10,7 @@ import itertools
 import logging
 import re
 import socket
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -25,13 +25,14 @@ from weave_cli.host.firewall.conntrack import remove_unmasqueraded
 from weave_cli.host.firewall.facts import Exposure, FirewallFacts
 from weave_cli.host.firewall.kernel_modules import MissingModulesError, find_missing_modules
 from weave_cli.host.firewall.listed_rules import split_listing
+from weave_cli.host.firewall.native_rules import INCOMPATIBLE_MARK, delete_rules, describe_chain, find_jumps
 from weave_cli.host.firewall.nftables import (
     GATEWAY_TABLE,
     has_docker_table,
     list_chain_names,
     list_docker_bridges,
 )
-from weave_cli.host.firewall.placement import Position, place_jump, read_chain
+from weave_cli.host.firewall.plans import in_table, plan_removal, plan_repair
 from weave_cli.host.firewall.program_names import find_installed_name
 from weave_cli.host.firewall.recorded_facts import (
     has_gateway_guard,
@@ -73,6 +74,9 @@ _DOCKER_BRIDGE_RULES: Final = (
     re.compile(r"-A DOCKER-ISOLATION-STAGE-1 -i (\S+) ! -o \1 -j DOCKER-ISOLATION-STAGE-2"),
     re.compile(r"-A DOCKER-(?:ISOLATION-STAGE-1|INTERNAL) ! -s \S+ -o (\S+) -j DROP"),
 )
+#: How iptables-nft fails on a rule that was created with nft, when it lists a table and when it lists a chain.
+_NATIVE_TABLE: Final = re.compile("is incompatible|Parsing nftables rule failed")
+_NATIVE_CHAIN: Final = re.compile("chain `.* is incompatible|Parsing nftables rule failed")
 
 
 def find_backend() -> str:
@@ -165,9 +169,10 @@ def apply_rules(backend: str, facts: FirewallFacts) -> bool:
 
     def plan(listing: Sequence[str], table: str) -> list[str]:
         # Repair first: the old rules of a wanted chain may jump to a stale one.
-        return [*plan_repair(listing, chains, table), *plan_removal(listing, stale, table)]
+        lines = [*plan_repair(listing, chains, table), *plan_removal(listing, stale, table)]
+        return _delete_unreadable_jumps(backend, table, listing, lines)
 
-    needed = [table for table in _REQUIRED_TABLES if any(_in_table(chains, table))]
+    needed = [table for table in _REQUIRED_TABLES if any(in_table(chains, table))]
     has_changed = _restore(backend, [line for table in needed for line in plan(_list(backend, table), table)])
     for table in (name for name in _TABLES if name not in needed):
         try:
@@ -181,7 +186,9 @@ def remove_rules() -> None:
     """Remove all our rules from every backend. Raises HostError if some may be left."""
     chains = removable_chains()
     for backend, table in itertools.product(_PROGRAMS, _TABLES):
-        _restore(backend, plan_removal(list_rules(backend, table), chains, table))
+        listing = list_rules(backend, table)
+        lines = plan_removal(listing, chains, table)
+        _restore(backend, _delete_unreadable_jumps(backend, table, listing, lines))
 
 
 def list_our_chains() -> list[str]:
@@ -191,7 +198,7 @@ def list_our_chains() -> list[str]:
     for backend, table in itertools.product(_PROGRAMS, _TABLES):
         listing = list_rules(backend, table)
         names += [
-            f"{table}/{chain.name}" for chain in _in_table(chains, table) if f"-N {chain.name}" in listing
+            f"{table}/{chain.name}" for chain in in_table(chains, table) if f"-N {chain.name}" in listing
         ]
     return list(dict.fromkeys(names))
 
@@ -214,57 +221,11 @@ def _may_have_rules(program: str, table: str, error: HostError) -> bool:
     if program in _LEGACY_TABLES:
         # Some distributions have no legacy programs, but a container may have created the tables.
         return is_installed or find_program(DEFAULT) is None
-    chains = list_chain_names("ip6" if program.startswith("ip6") else "ip", table)
-    if not is_installed or "incompatible" in error.message:  # a table that was created with nft
+    chains = list_chain_names(_family_of(program), table)
+    if not is_installed or "incompatible" in error.message:  # an old iptables cannot even list single chains
         return any(name.startswith("WEAVE") for name in chains)
     legacy = f"{program}-legacy"  # may be the default program's backend
     return bool(chains) or (legacy in _LEGACY_TABLES and _legacy_has(legacy, table))
-
-
-def plan_repair(listing: Sequence[str], chains: Iterable[Chain], table: str = FILTER) -> list[str]:
-    """Return the input for `iptables-restore --noflush` that repairs our part of a table, if necessary.
-
-    `listing` is the output of `iptables -S` for that table.
-    """
-    lines: list[str] = []
-    built_in: dict[str, list[str]] = {}
-    for chain in _in_table(chains, table):
-        if f"-N {chain.name}" not in listing or chain.rules != tuple(read_chain(listing, chain.name)):
-            # Declaring a chain also flushes it.
-            lines.insert(0, f":{chain.name} - [0:0]")
-            lines += (f"-A {chain.name} {rule}" for rule in chain.rules)
-        if (parent := chain.entered_from) is None:
-            continue
-        jump = f"-j {chain.name}"
-        before = built_in.get(parent) or read_chain(listing, parent)
-        built_in[parent] = after = place_jump(before, jump, chain.position, listing)
-        if after != before:
-            lines += [f"-D {parent} {jump}"] * before.count(jump)
-            if after[-1] == jump and chain.position is not Position.FIRST:
-                lines.append(f"-A {parent} {jump}")
-            else:
-                lines.append(f"-I {parent} {after.index(jump) + 1} {jump}")
-    return _as_transaction(table, lines)
-
-
-def plan_removal(listing: Sequence[str], chains: Iterable[Chain], table: str = FILTER) -> list[str]:
-    """Return the input for `iptables-restore` that removes these chains from a table, if present."""
-    lines: list[str] = []
-    for chain in _in_table(chains, table):
-        if chain.entered_from is not None:
-            jump = f"{chain.entered_from} -j {chain.name}"
-            lines += [f"-D {jump}"] * listing.count(f"-A {jump}")
-        if f"-N {chain.name}" in listing:
-            lines += [f"-F {chain.name}", f"-X {chain.name}"]
-    return _as_transaction(table, lines)
-
-
-def _in_table(chains: Iterable[Chain], table: str) -> Iterator[Chain]:
-    return (chain for chain in chains if chain.table == table)
-
-
-def _as_transaction(table: str, lines: list[str]) -> list[str]:
-    return [f"*{table}", *lines, "COMMIT"] if lines else []
 
 
 def _with_host_state(facts: FirewallFacts, backend: str, *, ipv6: bool) -> FirewallFacts:
@@ -291,7 +252,7 @@ def _with_host_state(facts: FirewallFacts, backend: str, *, ipv6: bool) -> Firew
 
 def _can_list(program: str, table: str) -> bool:
     try:
-        return any(line.startswith("-P ") for line in _list(program, table))
+        return any(line.startswith("-P ") for line in _list_at_once(program, table))
     except HostError:
         return False
 
@@ -351,8 +312,47 @@ def _legacy_has(backend: str, table: str) -> bool:
         return False
 
 
+def _family_of(program: str) -> str:
+    return "ip6" if program.startswith("ip6") else "ip"
+
+
 def _list(backend: str, table: str) -> list[str]:
-    return split_listing(_run("read", [backend, "-w", "-t", table, "-S"]))
+    """One rule that was created with nft keeps iptables from listing the table, but not its other chains."""
+    try:
+        return _list_at_once(backend, table)
+    except HostError as error:
+        if not _NATIVE_TABLE.search(error.message):
+            raise
+    chains = list_chain_names(_family_of(backend), table)
+    return [line for chain in chains for line in _list_chain(backend, table, chain)]
+
+
+def _list_chain(backend: str, table: str, chain: str) -> list[str]:
+    try:
+        return _list_at_once(backend, table, chain)
+    except HostError as error:
+        if not _NATIVE_CHAIN.search(error.message):
+            raise
+    return describe_chain(_family_of(backend), table, chain)
+
+
+def _list_at_once(backend: str, table: str, *chain: str) -> list[str]:
+    return split_listing(_run("read", [backend, "-w", "-t", table, "-S", *chain]))
+
+
+def _delete_unreadable_jumps(backend: str, table: str, listing: Sequence[str], plan: list[str]) -> list[str]:
+    """Carry out the plan's deletions in chains that iptables cannot search, and return the rest of it."""
+    done = set()
+    for line in dict.fromkeys(line for line in plan if line.startswith("-D ")):
+        _, chain, _, target = line.split()
+        if f"{INCOMPATIBLE_MARK} {chain}" not in listing:
+            continue
+        handles = find_jumps(_family_of(backend), table, chain, target)
+        if (insertion := f"-I {chain} 1 -j {target}") in plan:  # first, so that no packet bypasses our guards
+            _restore(backend, [f"*{table}", insertion, "COMMIT"])
+        delete_rules(_family_of(backend), table, chain, handles)
+        done |= {line, insertion}
+    return [line for line in plan if line not in done]
 
 
 def _restore(backend: str, lines: Sequence[str]) -> bool:

@@ -26,6 +26,7 @@ from weave_cli.host.firewall.iptables import (
     list_rules,
     read_mesh_address,
 )
+from weave_cli.host.firewall.native_rules import INCOMPATIBLE_MARK
 from weave_cli.host.firewall.nftables import INPUT, PREROUTING, find_dropping_chain, list_base_chains, tracing
 from weave_cli.host.firewall.probe_results import BlockedPort, BridgeProbe, Port, PortProbe
 from weave_cli.host.firewall.program_names import find_installed_name
@@ -254,6 +255,8 @@ def _read_rules(*, ipv6: bool) -> tuple[list[tuple[list[str], str]], str]:
         program = for_ipv6(backend) if ipv6 else backend
         # Listing a table would create it.
         if (backend == LEGACY or (family, table) in tables) and (rules := list_rules(program, table)):
+            if any(rule.startswith(INCOMPATIBLE_MARK) for rule in rules):
+                continue  # only nft can copy this table
             restore = find_installed_name(f"{program}-restore")
             iptables.append(([restore, "-w"], "\n".join(_as_restorable(table, rules))))
             if backend == NFT:

@@ -183,13 +183,16 @@ def split_messages(datagram: bytes) -> Iterator[tuple[int, int, bytes]]:
 
 def read_attributes(data: bytes) -> dict[int, bytes]:
     """Decode attributes into values by type."""
-    attributes: dict[int, bytes] = {}
+    return dict(split_attributes(data))
+
+
+def split_attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
+    """Yield the type and value of each attribute. In a list, all have the same type."""
     start = 0
     while start + _ATTRIBUTE.size <= len(data):
         length, kind = _ATTRIBUTE.unpack_from(data, start)
-        attributes[kind & _TYPE_MASK] = data[start + _ATTRIBUTE.size : start + length]
+        yield kind & _TYPE_MASK, data[start + _ATTRIBUTE.size : start + length]
         start += max(length + -length % 4, _ATTRIBUTE.size)
-    return attributes
 
 
 def read_number(data: bytes | None) -> int:

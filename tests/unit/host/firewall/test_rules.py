@@ -8,7 +8,7 @@ import pytest
 
 from weave_cli.host.firewall.chains import Chain, removable_chains, wanted_chains
 from weave_cli.host.firewall.facts import Exposure, FirewallFacts
-from weave_cli.host.firewall.iptables import plan_removal, plan_repair
+from weave_cli.host.firewall.plans import plan_removal, plan_repair
 from weave_cli.host.firewall.recorded_facts import is_masqueraded
 from weave_cli.host.firewall.rules import NAT, RAW
 from weave_cli.net.addresses import parse_cidr
