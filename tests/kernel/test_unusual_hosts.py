@@ -137,6 +137,24 @@ def test_only_dockers_bridges_count_as_containers() -> None:
 
 
 @pytest.mark.parametrize("backend", BACKENDS)
+def test_ipv6_only_networks_of_docker_cannot_reach_the_mesh(backend: str) -> None:
+    def check() -> None:
+        program = iptables.for_ipv6(backend)
+        _run(f"""
+            for name in eth0 six0 internal0; do ip link add $name type bridge; done
+            {backend} -N DOCKER
+            for chain in DOCKER DOCKER-BRIDGE DOCKER-INTERNAL; do {program} -N $chain; done
+            {program} -A DOCKER-BRIDGE -o six0 -j DOCKER
+            {program} -A DOCKER-INTERNAL ! -i internal0 -o internal0 ! -s fd00:2::/64 -j DROP
+        """)
+        iptables.ensure_rules(FirewallFacts(), ipv6=True)
+        paths = (PacketPath(name, "fd00:1::1", "fd00:1::2") for name in ("eth0", "six0", "internal0"))
+        assert [path.device for path in paths if not probe_ports([("udp", 6783)], path).blocked] == ["eth0"]
+
+    call_in_new_namespace(check)
+
+
+@pytest.mark.parametrize("backend", BACKENDS)
 def test_programs_may_have_only_their_plain_names(backend: str, tmp_path: Path) -> None:
     def check() -> None:
         _run(f"{backend} -N DOCKER")

@@ -8,9 +8,8 @@ from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
 from weave_cli.base.names import DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE
-from weave_cli.host.firewall.iptables import find_backend, find_docker_bridges, for_ipv6, list_rules
+from weave_cli.host.firewall.iptables import find_backend, for_ipv6, list_rules, read_docker_bridges
 from weave_cli.host.firewall.listed_rules import Rule, matches_interface, parse_rules
-from weave_cli.host.firewall.nftables import list_docker_bridges
 from weave_cli.host.firewall.program_names import find_installed_name
 from weave_cli.host.netlink.links import list_links
 from weave_cli.host.system.sysctls import read_sysctl
@@ -39,7 +38,7 @@ def list_blocked_bridges(*, assumes_filtering: bool = False) -> Iterator[Blocked
     if not names:
         return
     backend = find_backend()
-    of_docker = find_docker_bridges(list_rules(backend), names, list_docker_bridges())
+    of_docker = read_docker_bridges(backend, names)
     for family, program in (("iptables", backend), ("ip6tables", for_ipv6(backend))):
         if assumes_filtering or read_sysctl(f"bridge/bridge-nf-call-{family}") == "1":
             listing = list_rules(program)

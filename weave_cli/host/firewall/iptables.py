@@ -72,7 +72,7 @@ _DOCKER_CHAINS: Final = ("-N DOCKER", "-N DOCKER-USER")
 _DOCKER_BRIDGE_RULES: Final = (
     re.compile(r"-A DOCKER-BRIDGE -o (\S+) -j DOCKER"),
     re.compile(r"-A DOCKER-ISOLATION-STAGE-1 -i (\S+) ! -o \1 -j DOCKER-ISOLATION-STAGE-2"),
-    re.compile(r"-A DOCKER-(?:ISOLATION-STAGE-1|INTERNAL) ! -s \S+ -o (\S+) -j DROP"),
+    re.compile(r"-A DOCKER-(?:ISOLATION-STAGE-1|INTERNAL) ! -s \S+ (?:! -i \S+ )?-o (\S+) -j DROP"),
 )
 #: How iptables-nft fails on a rule that was created with nft, when it lists a table and when it lists a chain.
 _NATIVE_TABLE: Final = re.compile("is incompatible|Parsing nftables rule failed")
@@ -231,7 +231,7 @@ def _may_have_rules(program: str, table: str, error: HostError) -> bool:
 def _with_host_state(facts: FirewallFacts, backend: str, *, ipv6: bool) -> FirewallFacts:
     """Add the facts that are read from the host."""
     interfaces = [name for _, name in socket.if_nameindex()]
-    docker_bridges = find_docker_bridges(list_rules(backend), interfaces, list_docker_bridges())
+    docker_bridges = read_docker_bridges(backend, interfaces)
     look_alikes = [name for name in interfaces if re.fullmatch(r"br-[\w.-]+", name)]
     is_filtered = filters_bridges(ipv6=ipv6)
     # On an operator's own bridge, the guard would drop bridged packets, or those to a VPN in a container.
@@ -268,6 +268,15 @@ def _with_ipv6_exposures(facts: FirewallFacts) -> FirewallFacts:
         for cidr in list_derived_addresses(present, [exposure.cidr])
     )
     return replace(facts, exposures=(*facts.exposures, *derived))
+
+
+def read_docker_bridges(backend: str, interfaces: Iterable[str]) -> tuple[str, ...]:
+    """Return those of the interfaces that are bridges of Docker. Raises HostError."""
+    listing = list_rules(backend)
+    # An IPv6-only network has no IPv4 rules. A broken ip6tables must not keep us from guarding the others.
+    with suppress(HostError):
+        listing += list_rules(for_ipv6(backend))
+    return find_docker_bridges(listing, interfaces, list_docker_bridges())
 
 
 def find_docker_bridges(

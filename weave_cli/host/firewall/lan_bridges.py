@@ -5,8 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from weave_cli.base.names import BRIDGE
-from weave_cli.host.firewall.iptables import find_backend, find_docker_bridges, list_rules
-from weave_cli.host.firewall.nftables import list_docker_bridges
+from weave_cli.host.firewall.iptables import find_backend, read_docker_bridges
 from weave_cli.host.netlink.links import list_links
 
 PROBLEM: Final = "hosts on {bridge} cannot connect to this one, because a Docker network uses that bridge"
@@ -22,4 +21,4 @@ def list_lan_bridges() -> tuple[str, ...]:
     links = list_links()
     masters = {link.master for link in links if link.is_guest and not link.name.startswith("veth")}
     names = [link.name for link in links if link.index in masters and link.name != BRIDGE]
-    return find_docker_bridges(list_rules(find_backend()), names, list_docker_bridges()) if names else ()
+    return read_docker_bridges(find_backend(), names) if names else ()
