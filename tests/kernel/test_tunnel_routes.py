@@ -1,8 +1,9 @@
-"""The routes that limit the packets to hosts behind a narrow path. A veth pair stands in for WireGuard."""
+"""The tunnel's routing rules, and its routes for narrow paths. A veth pair stands in for WireGuard."""
 
 import json
+import socket
 
-from tests.kernel.namespaces import call_in
+from tests.kernel.namespaces import call_in, udp_socket
 from weave_cli.host.devices import wireguard
 from weave_cli.host.devices.tunnel_routes import set_tunnel_routes
 from weave_cli.host.devices.wireguard import TUNNEL_TABLE
@@ -41,3 +42,42 @@ def test_the_default_route_is_restored_beside_a_narrow_path_and_removed_without_
     host.run(f"ip rule del table {TUNNEL_TABLE}")
     call_in(host.namespace, wireguard.remove_tunnel)
     assert host.run("ip -4 route show table all") == before
+
+
+def test_trusted_subnets_send_nothing_but_vxlan_into_the_tunnel(underlay):
+    host, neighbour = underlay.host(), underlay.host()
+    host.run(f"ip route replace default via {neighbour.address}")
+    host.run("ip link add tunnel up type veth peer name far")
+    host.run("ip address add 240.0.0.1/32 dev tunnel")
+    index = call_in(host.namespace, lambda: get_link("tunnel").index)
+    before = host.run("ip rule")
+
+    def ensure(**changes):
+        settings = wireguard.TunnelSettings(address="240.0.0.1", udp_port=6785, **changes)
+
+        def repair():
+            call_iproute(lambda netlink: wireguard._ensure_routes(netlink, index, settings))
+
+        call_in(host.namespace, repair)
+        return host.run("ip rule")
+
+    def list_tunnelled():
+        flows = ("udp dport 6784", "udp dport 7001", "udp dport 53", "tcp dport 6784")
+        return [flow for flow in flows if "tunnel" in host.run(f"ip route get 240.0.0.2 ipproto {flow}")]
+
+    exclusive = ensure()
+    host.run(f"ip rule add to 240.0.0.0/4 iif lo table {TUNNEL_TABLE} priority 6784 protocol kernel")  # 0.10.1
+    trusting = ensure(is_exclusive=False)
+    with udp_socket(host.namespace) as sender, udp_socket(neighbour.namespace, port=9) as receiver:
+        sender.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
+        sender.sendto(b"wake up", ("255.255.255.255", 9))
+        assert receiver.recv(100) == b"wake up"
+    assert list_tunnelled() == ["udp dport 6784"]
+    assert ensure(is_exclusive=False) == trusting
+
+    ensure(is_exclusive=False, vxlan_port=7001)
+    assert list_tunnelled() == ["udp dport 7001"]
+    assert ensure() == exclusive
+    assert ensure(is_exclusive=False) == trusting
+    call_in(host.namespace, wireguard.remove_tunnel)
+    assert host.run("ip rule") == before

@@ -1,10 +1,15 @@
-"""Nothing bypasses the tunnel: not another VPN, a local user or a flushed firewall."""
+"""Nothing bypasses the tunnel: not another VPN, a local user or a flushed firewall.
+
+The host's own broadcasts stay out of it.
+"""
 
 from __future__ import annotations
 
+import socket
 from pathlib import Path
 
 from tests.kernel.forged_frames import is_delivered, socket_of
+from tests.kernel.namespaces import udp_socket
 from tests.machines.wireguard.hosts import EchoSession, Host, report, run, three_hosts, wait
 from weave_cli.base.names import PeerName
 from weave_cli.router.datapath.vxlan.wireguard import tunnel_address
@@ -33,6 +38,25 @@ def start_another_vpn(one: Host, two: Host) -> None:
     assert " -c 0 0" in counted, f"frames went into the other VPN: {counted}"
 
 
+def broadcast_with_trusted_subnets(one: Host, two: Host) -> None:
+    """The other host is not trusted, so frames for it need the routing rule that matches by destination."""
+    one.start(trusted="10.7.0.0/24")
+    one.wait_for("wireguard", two)
+    wait(lambda: one.reaches(two), "containers reach each other with trusted subnets", 30)
+    run(f"ip -n {one.name} route add default via {two.address}")
+    with udp_socket(one.name) as sender, udp_socket(two.name, port=9) as receiver:
+        sender.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
+        sender.sendto(b"wake up", ("255.255.255.255", 9))
+        assert receiver.recv(100) == b"wake up"
+    report("a broadcast reaches the LAN")
+    run(f"ip -n {one.name} route del default")
+    one.start()
+    one.wait_for("wireguard", two)
+    two.wait_for("wireguard", one)
+    wait(lambda: one.reaches(two), "containers reach each other without trusted subnets", 30)
+    assert "240.0.0.0/4" not in run(f"ip -n {one.name} rule")
+
+
 def forge_frames(one: Host, two: Host) -> None:
     here, there = (tunnel_address(PeerName(0x7A0000000000 + host.number)) for host in (one, two))
     reached = [
@@ -57,4 +81,5 @@ if __name__ == "__main__":
         first.add_container()
         second.add_container()
         start_another_vpn(first, second)
+        broadcast_with_trusted_subnets(first, second)
         forge_frames(first, second)

@@ -98,7 +98,7 @@ class Host:
         run(f"ip netns delete {self.name}")
         run(f"ip netns delete {self.container}")
 
-    def start(self, *peers: Host, password: str = "correct horse", has_dns: bool = False) -> None:
+    def start(self, *peers: Host, password: str = "correct horse", has_dns: bool = False, trusted: str = "") -> None:
         """Start or restart the router. After an earlier run, it uses its stored peers."""
         if self._router is not None:
             self.stop()
@@ -113,6 +113,7 @@ class Host:
                     *(sys.executable, "-m", "weave_cli.router", "--state-dir=."),
                     "--dns-listen-address=127.0.0.1:53" if has_dns else "--no-dns",
                     *(f"--nickname={self.name}", f"--name=7a:00:00:00:00:0{self.number}"),
+                    *([f"--trusted-subnets={trusted}"] if trusted else []),
                     *("--password-file=password", *(peer.address for peer in peers)),
                 ],
                 cwd=self.directory,

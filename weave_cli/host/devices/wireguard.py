@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import TUNNEL_DEVICE
+from weave_cli.base.names import MESH_PORT, TUNNEL_DEVICE
 from weave_cli.host.devices.tunnel_gro import ensure_flush_timeout
 from weave_cli.host.netlink.interfaces import disable_transmit_offloads
 from weave_cli.host.netlink.iproute import call_iproute, dump, open_pyroute2
@@ -49,6 +49,7 @@ _LAST_METRIC: Final = 0xFFFF
 #: Our routes and rules claim to be the kernel's, because systemd-networkd removes all others when it starts.
 _PROTO_KERNEL: Final = 2
 _AF_INET: Final = 2
+_UDP: Final = 17
 
 #: Seconds between keepalives, which hold NAT mappings open while no router is running.
 _KEEPALIVE_S: Final = 25
@@ -65,12 +66,14 @@ class TunnelSettings:
     """The configuration of this host's end of the tunnel.
 
     `address` is ours inside the tunnel, and `udp_port` is where WireGuard listens.
-    `is_exclusive` means that no unencrypted VXLAN is used alongside the tunnel.
+    `is_exclusive` means that no unencrypted VXLAN is used alongside the tunnel. Otherwise, packets to
+    `vxlan_port` at a tunnel address are routed into the tunnel, whatever their source.
     """
 
     address: str
     udp_port: int
     is_exclusive: bool = True
+    vxlan_port: int = MESH_PORT + 1
 
     @property
     def vxlan_source(self) -> str | None:
@@ -225,9 +228,11 @@ def _ensure_routes(netlink: IPRoute, index: int, wanted: TunnelSettings) -> None
     rules = [{"src": wanted.address, "src_len": 32}]
     if not wanted.is_exclusive:
         # VXLAN devices that also send unencrypted have no fixed source address, so match locally generated
-        # packets by destination.
-        subnet = format_address(TUNNEL_SUBNET.address)
-        rules.append({"dst": subnet, "dst_len": TUNNEL_SUBNET.prefix_len, "iifname": "lo"})
+        # packets by destination. The port is needed because the subnet includes 255.255.255.255, and the host
+        # may reach other machines in it.
+        subnet = {"dst": format_address(TUNNEL_SUBNET.address), "dst_len": TUNNEL_SUBNET.prefix_len}
+        port = {"ip_proto": _UDP, "dport_range": f"{wanted.vxlan_port}:{wanted.vxlan_port}"}
+        rules.append({**subnet, **port, "iifname": "lo"})
     listed = _list_rules(netlink)
     present = list(_our_rules(listed))
     priority = _choose_priority(listed)
@@ -280,6 +285,8 @@ def _our_rules(rules: Iterable[Any]) -> Iterator[dict[str, Any]]:
             "dst": rule.get_attr("FRA_DST"),
             "dst_len": rule["dst_len"],
             "iifname": rule.get_attr("FRA_IIFNAME"),
+            "ip_proto": rule.get_attr("FRA_IP_PROTO"),
+            "dport_range": rule.get_attr("FRA_DPORT_RANGE"),
             "table": TUNNEL_TABLE,
             "priority": rule.get_attr("FRA_PRIORITY"),
         }

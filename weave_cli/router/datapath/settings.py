@@ -64,8 +64,12 @@ class DataPathSettings:
         udp_port = choose_ports(self.mesh_port, self.clear_sources).wireguard
         if udp_port is None or not self.wants_vxlan:
             return None
-        address = tunnel_address(self.name)
-        return TunnelSettings(address=address, udp_port=udp_port, is_exclusive=not self.clear_sources)
+        return TunnelSettings(
+            address=tunnel_address(self.name),
+            udp_port=udp_port,
+            is_exclusive=not self.clear_sources,
+            vxlan_port=self.vxlan_port,
+        )
 
 
 def make_network_config(settings: DataPathSettings) -> HostNetworkConfig:
