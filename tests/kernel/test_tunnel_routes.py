@@ -1,7 +1,6 @@
 """The tunnel's routing rules, and its routes for narrow paths. A veth pair stands in for WireGuard."""
 
 import json
-import socket
 
 from tests.kernel.namespaces import call_in, udp_socket
 from weave_cli.host.devices import wireguard
@@ -46,7 +45,11 @@ def test_the_default_route_is_restored_beside_a_narrow_path_and_removed_without_
 
 def test_trusted_subnets_send_nothing_but_vxlan_into_the_tunnel(underlay):
     host, neighbour = underlay.host(), underlay.host()
-    host.run(f"ip route replace default via {neighbour.address}")
+    host.run(f"ip link add lan up type veth peer name lan netns {neighbour.namespace}")
+    neighbour.run("ip link set lan up")
+    for number, machine in enumerate((host, neighbour), 1):
+        machine.run(f"ip address add 192.0.2.{number}/24 dev lan")
+    host.run("ip route replace default via 192.0.2.2")
     host.run("ip link add tunnel up type veth peer name far")
     host.run("ip address add 240.0.0.1/32 dev tunnel")
     index = call_in(host.namespace, lambda: get_link("tunnel").index)
@@ -66,10 +69,10 @@ def test_trusted_subnets_send_nothing_but_vxlan_into_the_tunnel(underlay):
         return [flow for flow in flows if "tunnel" in host.run(f"ip route get 240.0.0.2 ipproto {flow}")]
 
     exclusive = ensure()
-    host.run(f"ip rule add to 240.0.0.0/4 iif lo table {TUNNEL_TABLE} priority 6784 protocol kernel")  # 0.10.1
+    # The rule that 0.10.1 leaves.
+    host.run(f"ip rule add to 240.0.0.0/4 iif lo table {TUNNEL_TABLE} priority 6784 protocol kernel")
     trusting = ensure(is_exclusive=False)
     with udp_socket(host.namespace) as sender, udp_socket(neighbour.namespace, port=9) as receiver:
-        sender.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
         sender.sendto(b"wake up", ("255.255.255.255", 9))
         assert receiver.recv(100) == b"wake up"
     assert list_tunnelled() == ["udp dport 6784"]

@@ -76,7 +76,9 @@ def test_weave_works_beside_native_nftables_rules(spare_host):
     host.run("weave launch --proxy=false", timeout=300)
     run_nft(host, "insert rule ip filter FORWARD ct state invalid drop")
     host.run("weave relaunch --recreate router", timeout=300)
-    host.run("docker network create --ipv4=false --ipv6 --internal -o com.docker.network.bridge.name=six0 six")
+    host.run(
+        "docker network create --ipv4=false --ipv6 --internal -o com.docker.network.bridge.name=six0 six"
+    )
     guards = "ip6tables -w -S WEAVE-FROM-CONTAINERS"
     until(lambda: "-i six0 -j WEAVE-MESH-PORTS" in host.run(guards), 60, "the new bridge is guarded")
     host.run("docker run --rm --net=weave busybox true", timeout=120)

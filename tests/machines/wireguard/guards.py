@@ -5,7 +5,6 @@ The host's own broadcasts stay out of it.
 
 from __future__ import annotations
 
-import socket
 from pathlib import Path
 
 from tests.kernel.forged_frames import is_delivered, socket_of
@@ -45,7 +44,6 @@ def broadcast_with_trusted_subnets(one: Host, two: Host) -> None:
     wait(lambda: one.reaches(two), "containers reach each other with trusted subnets", 30)
     run(f"ip -n {one.name} route add default via {two.address}")
     with udp_socket(one.name) as sender, udp_socket(two.name, port=9) as receiver:
-        sender.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
         sender.sendto(b"wake up", ("255.255.255.255", 9))
         assert receiver.recv(100) == b"wake up"
     report("a broadcast reaches the LAN")

@@ -98,7 +98,9 @@ class Host:
         run(f"ip netns delete {self.name}")
         run(f"ip netns delete {self.container}")
 
-    def start(self, *peers: Host, password: str = "correct horse", has_dns: bool = False, trusted: str = "") -> None:
+    def start(
+        self, *peers: Host, password: str = "correct horse", has_dns: bool = False, trusted: str = ""
+    ) -> None:
         """Start or restart the router. After an earlier run, it uses its stored peers."""
         if self._router is not None:
             self.stop()

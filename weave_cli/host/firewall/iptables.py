@@ -74,7 +74,7 @@ _DOCKER_BRIDGE_RULES: Final = (
     re.compile(r"-A DOCKER-ISOLATION-STAGE-1 -i (\S+) ! -o \1 -j DOCKER-ISOLATION-STAGE-2"),
     re.compile(r"-A DOCKER-(?:ISOLATION-STAGE-1|INTERNAL) ! -s \S+ (?:! -i \S+ )?-o (\S+) -j DROP"),
 )
-#: How iptables-nft fails on a rule that was created with nft, when it lists a table and when it lists a chain.
+#: How iptables-nft fails to list a table, and a chain, with a rule that was created with nft.
 _NATIVE_TABLE: Final = re.compile("is incompatible|Parsing nftables rule failed")
 _NATIVE_CHAIN: Final = re.compile("chain `.* is incompatible|Parsing nftables rule failed")
 
