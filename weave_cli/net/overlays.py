@@ -87,6 +87,11 @@ def list_kernel_ports(mesh_port: int, clear_sources: Sequence[Cidr] | None) -> S
     return (mesh_port + 1, mesh_port + 2) if clear_sources else (mesh_port + 1,)
 
 
+def list_guarded_udp_ports(mesh_port: int) -> Sequence[int]:
+    """Return the UDP ports on which some host may take unencrypted frames. Containers must not reach them."""
+    return (mesh_port, mesh_port + 1)
+
+
 def list_closed_ports(
     mesh_port: int, clear_sources: Sequence[Cidr] | None, host: str, *, ipv6: bool
 ) -> Sequence[int]:

@@ -288,6 +288,19 @@ def test_readable_password_file_is_refused(engine: FakeEngine, settings: Setting
     assert engine.calls == []
 
 
+@pytest.mark.parametrize(
+    ("port", "services"),
+    [(443, "443/tcp (HTTPS) or 443/udp (HTTP/3)"), (122, "123/udp (NTP)"), (79, ""), (121, ""), (7000, "")],
+)
+def test_a_port_of_a_common_service_is_a_warning(
+    engine: FakeEngine, settings: Settings, port: int, services: str
+) -> None:
+    reporter = _launch(engine, settings, make_launch_options(port=port), "router")
+    assert len(reporter.notices) == bool(services)
+    assert all(f"cannot reach {services} on other machines" in notice for notice in reporter.notices)
+    assert f"--port={port}" in engine.containers["weave"].command
+
+
 def test_trusted_subnets_without_password_are_a_warning(engine: FakeEngine, settings: Settings) -> None:
     options = make_launch_options(trusted_subnets="10.0.0.0/8")
     reporter = _launch(engine, settings, options, "router")

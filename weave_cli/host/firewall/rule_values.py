@@ -10,7 +10,7 @@ from weave_cli.base.names import BRIDGE, DOCKER_GATEWAY_BRIDGE
 from weave_cli.host.firewall.facts import FirewallFacts, IsolatedExposure
 from weave_cli.net.addresses import Cidr, Cidr6, format_address, is_ipv6
 from weave_cli.net.networks import ADMITTED_MARK
-from weave_cli.net.overlays import TUNNEL_SUBNET, choose_ports, list_closed_ports
+from weave_cli.net.overlays import TUNNEL_SUBNET, choose_ports, list_closed_ports, list_guarded_udp_ports
 
 #: Common prefixes of the interfaces through which local containers send.
 _COMMON_PREFIXES: Final = ("docker", "weave", "br-")
@@ -64,7 +64,7 @@ class _Ports:
 
         port = facts.mesh_port
         self.mesh_port: int = port
-        self.udp_port: list[int] = [port, port + 1]
+        self.udp_port: list[int] = list(list_guarded_udp_ports(port))
         self.vxlan_port: int = choose_ports(port, facts.clear_sources).vxlan
         self.other_vxlan_port: int = port + 2 if self.vxlan_port == port + 1 else port + 1
 

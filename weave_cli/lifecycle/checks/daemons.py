@@ -35,6 +35,7 @@ from weave_cli.deploy.launch_options import (
 )
 from weave_cli.engine import lookup, networks
 from weave_cli.engine.client import Docker, docker_errors, read_engine_facts
+from weave_cli.host.firewall import common_ports
 from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.system import systemd
 from weave_cli.lifecycle.checks.only_networks import check_unused
@@ -192,6 +193,8 @@ def _check_router(
         reporter.notice(f"WARNING: {variable} is set, but has no effect.", NoticeCode.IGNORED)
     if options.get(flags.TRUSTED_SUBNETS) and not is_encrypted:
         reporter.notice("WARNING: --trusted-subnets has no effect without a password.", NoticeCode.IGNORED)
+    if blocked := common_ports.describe_blocked_services(settings.port):
+        reporter.notice(f"WARNING: {blocked}.\n{common_ports.REMEDY}", NoticeCode.FIREWALL)
     check_dns_clients(options, reporter)
 
 

@@ -19,6 +19,7 @@ from weave_cli.cli.doctor.daemon_commands import format_log, format_restart
 from weave_cli.cli.doctor.findings import Finding, Verdict, as_comment, failure, note, ok, warning
 from weave_cli.deploy import flags
 from weave_cli.host.devices.bridge_ports import ISOLATED_PORTS_ADVICE, NO_ISOLATED_PORTS
+from weave_cli.host.firewall import common_ports
 from weave_cli.host.firewall.kernel_modules import MissingModulesError
 from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.system.listeners import find_listener, find_owner
@@ -83,6 +84,8 @@ def check_ports(context: CheckContext) -> Iterator[Finding]:
     """Check the ports that `weave launch` checks."""
     if context.client is None and context.router is None:
         raise DockerRequiredError  # the router may outlive Docker, but only Docker can identify its processes
+    if blocked := common_ports.describe_blocked_services(context.port):
+        yield note("ports.common", blocked, why=common_ports.REASON, fix=as_comment(common_ports.REMEDY))
     stored = context.config.values("router")
     if context.report is None:
         dns_address = flags.DNS_LISTEN_ADDRESS.get(stored)

@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 
 import pytest
 from pytest_mock import MockerFixture
@@ -73,6 +74,14 @@ def test_mesh_port_is_checked_only_at_the_address_of_host(
     )
     config = stub(values=lambda _: {"--host": "192.0.2.1"})
     assert list_problems(check_ports(make_context(report=None, config=config))) == expected
+
+
+@pytest.mark.parametrize(("port", "expected"), [(443, ["ports.common note"]), (6783, [])])
+def test_a_port_of_a_common_service_is_a_note(mocker: MockerFixture, port: int, expected: list[str]) -> None:
+    mocker.patch.multiple(host, find_owner=lambda *_: None, find_listener=lambda *_: None)
+    context = make_context(report=None)
+    context = replace(context, settings=replace(context.settings, port=port))
+    assert list_problems(check_ports(context)) == expected
 
 
 def test_ipv6_address_of_a_port_has_brackets(mocker: MockerFixture) -> None:
