@@ -9,6 +9,7 @@ import pytest
 
 from tests.lab.checks import until
 from tests.lab.firewalls import run_nft
+from tests.lab.matrix import on_engines
 from tests.lab.operations import list_problems, wait_for_connections
 
 #: In an overlay, the character device 0:0 hides a file.
@@ -69,6 +70,7 @@ def test_weave_works_or_says_why_not(spare_pair):
     assert host.sh("(iptables-save; ip6tables-save) | grep -a WEAVE").stdout == ""
 
 
+@on_engines("28.5")  # for a network without IPv4
 @pytest.mark.plain_hosts
 def test_weave_works_beside_native_nftables_rules(spare_host):
     host = spare_host

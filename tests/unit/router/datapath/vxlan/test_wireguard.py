@@ -11,6 +11,7 @@ from weave_cli.net.addresses import Cidr, parse_cidr
 from weave_cli.net.overlays import FLOOD_MAC, FdbEntry, TunnelPeer, choose_ports
 from weave_cli.router.datapath.overlay.device_macs import overlay_mac
 from weave_cli.router.datapath.overlay.interface import Neighbour, negotiate
+from weave_cli.router.datapath.settings import DataPathSettings
 from weave_cli.router.datapath.vxlan.forwarding import ForwardingPlan
 from weave_cli.router.datapath.vxlan.wireguard import (
     KeyOffer,
@@ -155,3 +156,9 @@ def test_expelled_host_loses_its_inherited_entries() -> None:
     plan.inherit(entries, {TUNNEL_ADDRESS: "10.0.0.2"})
     plan.revoke_tunnel_access("10.0.0.2")
     assert plan.wanted().entries == frozenset()
+
+
+def test_the_routing_rule_follows_the_mesh_port() -> None:
+    tunnel = DataPathSettings(name=ONE, mesh_port=7000, clear_sources=(parse_cidr("10.0.0.0/8"),)).tunnel
+    assert tunnel is not None
+    assert (tunnel.vxlan_port, tunnel.udp_port) == (7001, 7002)
