@@ -39,7 +39,7 @@ def ensure_bridge(settings: Settings, reporter: Reporter) -> None:
 def accept_bridges(reporter: Reporter) -> None:
     """Make firewalld accept traffic between containers, and network managers ignore our interfaces."""
     _warn_on_failure(firewalld.accept_bridges, reporter, NoticeCode.FIREWALL)
-    _warn_on_failure(network_managers.configure, reporter, NoticeCode.NOTE)
+    _warn_on_failure(lambda: network_managers.configure(reporter), reporter, NoticeCode.NOTE)
     dhcp_clients.warn_about_connman(reporter)
 
 

@@ -47,7 +47,7 @@ def real_files(machine, monkeypatch):
 
     monkeypatch.setattr(Machine, "session", property(make_session))
     monkeypatch.setattr("weave_cli.deploy.host_config.CONFIG_DIRECTORY", CONFIG_FILE.rpartition("/")[0])
-    monkeypatch.setattr("weave_cli.host.system.network_managers._reload", lambda _: None)
+    monkeypatch.setattr("weave_cli.host.system.network_managers._reload", lambda *_: None)
     monkeypatch.setattr(socket, "gethostname", lambda: "old")
     monkeypatch.setattr(
         "tests.fakes.docker_client._Api.create_host_config",
