@@ -125,6 +125,7 @@ def list_bridge_removals(client: Docker) -> Iterator[PlannedAction]:
     yield from removals("device", lambda: network.list_our_devices(keeps_bridge=has_foreign_bridge(client)))
     for zone, name in firewalld.list_bindings():
         yield removal("interface", name, f"from firewalld's zone {zone}")
+    yield from removals("file", firewalld.list_files)
     yield from removals("file", network_managers.list_files)
     yield from removals("file", run_directory.list_files)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import stat
 from contextlib import suppress
 from pathlib import Path
 
@@ -30,6 +31,15 @@ def replace_file(path: Path, content: bytes, *, mode: int, owner: tuple[int, int
             temporary.unlink()
         raise
     sync_path(path.parent)
+
+
+def rewrite_file(path: Path, content: bytes) -> None:
+    """Like `replace_file`, but keep the mode and the owner. A new file is public. Raises OSError."""
+    mode, owner = 0o644, None
+    with suppress(FileNotFoundError):
+        before = path.stat()
+        mode, owner = stat.S_IMODE(before.st_mode), (before.st_uid, before.st_gid)
+    replace_file(path, content, mode=mode, owner=owner)
 
 
 def sync_path(path: Path) -> None:

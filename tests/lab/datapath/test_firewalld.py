@@ -3,6 +3,13 @@
 from tests.lab.checks import wait_for_ping
 from tests.lab.firewalls import firewalls_on, start_firewalld, stop_firewalld
 
+_TRUSTED = "/etc/firewalld/zones/trusted.xml"
+_OPERATORS_ZONE = """<zone target="ACCEPT">
+    <!-- since Weave Net -->
+    <interface name="weave"/>
+</zone>
+"""
+
 
 def launch_with_containers(host):
     """Run containers `one` and `two` on the automatic network and on the isolated network `shop`."""
@@ -25,12 +32,15 @@ def find_zones(host):
 
 
 def check_start_after_the_router(host):
+    host.run(f"cat >{_TRUSTED}", stdin=_OPERATORS_ZONE)
     launch_with_containers(host)
     start_firewalld(host)
     check_connectivity(host)
     assert find_zones(host) == "trusted.xml"
     host.run("docker rm -f one two && docker network rm shop && weave reset")
-    assert host.run("ls /etc/firewalld/zones") == ""
+    assert host.run(f"cat {_TRUSTED}") == _OPERATORS_ZONE.strip()
+    assert host.run("firewall-cmd --zone=trusted --list-interfaces") == "weave"
+    host.run(f"rm {_TRUSTED} && firewall-cmd --zone=trusted --remove-interface=weave")
 
 
 def check_reloads_with_dockers_zone(host):

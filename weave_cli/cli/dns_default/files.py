@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 import json
-import stat
 import time
-from contextlib import suppress
-from pathlib import Path
 from typing import Final, NamedTuple
 
-from weave_cli.base.atomic_files import replace_file
+from weave_cli.base.atomic_files import rewrite_file
 from weave_cli.base.directories import make_directory
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host, read_small_file, real_host_path
@@ -19,8 +16,6 @@ from weave_cli.host.system.replaced_servers import DNS_DEFAULT_RECORD
 
 DAEMON_JSON: Final = "/etc/docker/daemon.json"
 RECORD: Final = DNS_DEFAULT_RECORD
-
-_NEW_FILE_MODE: Final = 0o644
 
 
 class Record(NamedTuple):
@@ -132,20 +127,12 @@ def write(path: str, text: str | None) -> None:
             file.unlink(missing_ok=True)
         else:
             make_directory(file.parent, mode=0o755)
-            _replace(file, text.encode())
+            rewrite_file(file, text.encode())
     except OSError as error:
         raise HostError(
             f"cannot write {path}: {error.strerror}",
             hint='Make its directory writable, or change "dns" where Docker\'s configuration is managed.',
         ) from error
-
-
-def _replace(file: Path, data: bytes) -> None:
-    mode, owner = _NEW_FILE_MODE, None
-    with suppress(FileNotFoundError):
-        before = file.stat()
-        mode, owner = stat.S_IMODE(before.st_mode), (before.st_uid, before.st_gid)
-    replace_file(file, data, mode=mode, owner=owner)
 
 
 def _read(path: str) -> bytes | None:

@@ -9,22 +9,26 @@ the operator's runtime-only settings.
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Final
 from xml.etree import ElementTree
 
-from weave_cli.base.atomic_files import replace_file
+from weave_cli.base.atomic_files import rewrite_file
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
-from weave_cli.base.host_files import on_host
+from weave_cli.base.host_files import on_host, real_host_path
+from weave_cli.base.host_text import read_host_text
 from weave_cli.base.names import BRIDGE, TUNNEL_DEVICE
+from weave_cli.host.firewall import zone_files
+from weave_cli.host.system import own_files
 from weave_cli.host.system.sysctls import read_sysctl
 from weave_cli.host.system.system_bus import BusError, open_object
 from weave_cli.net.networks import BRIDGE_PREFIX
 
-#: The weave bridge, the bridges of all isolated networks (`+` is a wildcard), and the WireGuard device.
-INTERFACES: Final = (BRIDGE, f"{BRIDGE_PREFIX}+", TUNNEL_DEVICE)
+_NETWORK_BRIDGES: Final = f"{BRIDGE_PREFIX}+"  # `+` is a wildcard
+#: The weave bridge, the bridges of all isolated networks, and the WireGuard device.
+INTERFACES: Final = (BRIDGE, _NETWORK_BRIDGES, TUNNEL_DEVICE)
 
 #: Docker creates the first for its own bridges; the second always exists. Both accept all traffic.
 _DOCKER_ZONE: Final = "docker"
@@ -32,14 +36,17 @@ _TRUSTED_ZONE: Final = "trusted"
 _CONFIGURATION: Final = "/etc/firewalld/firewalld.conf"
 _ZONES: Final = "/etc/firewalld/zones"
 _SHIPPED_ZONES: Final = "/usr/lib/firewalld/zones"
+#: The zone and the interface of each binding that we have added. A comment in the zone's file would be lost
+#: whenever firewalld writes that file.
+_RECORD: Final = "/etc/firewalld/weave-interfaces"
 _NAME: Final = "org.fedoraproject.FirewallD1"
 _OBJECT: Final = "/org/fedoraproject/FirewallD1"
 _ZONE_API: Final = f"{_NAME}.zone"
 
 
-def is_installed() -> bool:
-    """Whether firewalld is installed, even if it is not running."""
-    return on_host("/etc/firewalld").is_dir()
+def _is_installed() -> bool:
+    """Whether firewalld is installed, even if it is not running. A removed package leaves /etc/firewalld."""
+    return on_host("/etc/firewalld").is_dir() and on_host(_SHIPPED_ZONES).is_dir()
 
 
 def accept_bridges() -> None:
@@ -47,7 +54,7 @@ def accept_bridges() -> None:
 
     Does nothing without firewalld. Raises HostError with instructions for doing it manually.
     """
-    if not is_installed():
+    if not _is_installed():
         return
 
     zone = _choose_zone()
@@ -55,14 +62,21 @@ def accept_bridges() -> None:
         zones = read_zones(INTERFACES)
         missing = [name for name in INTERFACES if name not in zones]
         if missing:
-            _edit_zone(zone, added=missing)
+            _write_record([*list_bindings(), *((zone, name) for name in missing)])
+            _edit_zone(zone, zone_files.add_interfaces, missing)
         with open_object(_NAME, _OBJECT) as firewalld:
             if firewalld is not None:
                 for name in INTERFACES:
                     if not firewalld.call(_ZONE_API, "getZoneOfInterface", name):
                         firewalld.call(_ZONE_API, "addInterface", zones.get(name, zone), name)
     except (OSError, SyntaxError, BusError) as error:  # a ParseError is a SyntaxError
-        raise _failure(f"add the weave bridges to firewalld's zone {zone}", "add", zone, error) from error
+        action = f"add the weave bridges to firewalld's zone {zone}"
+        raise _failure(action, "add", zone, INTERFACES, error) from error
+
+
+def _write_record(bindings: Sequence[tuple[str, str]]) -> None:
+    lines = "".join(f"{zone} {name}\n" for zone, name in bindings)
+    own_files.write_public_file(on_host(_RECORD), own_files.HEADER + lines)
 
 
 def _choose_zone() -> str:
@@ -71,8 +85,7 @@ def _choose_zone() -> str:
 
 def list_incomplete_files() -> list[str]:
     """Return the zone's file if `accept_bridges` would add interfaces to it."""
-    # A removed package leaves its files in /etc behind.
-    if not (is_installed() and on_host(_SHIPPED_ZONES).is_dir()):
+    if not _is_installed():
         return []
     with suppress(OSError):  # `accept_bridges` adds nothing if it cannot read a zone
         if len(read_zones(INTERFACES)) < len(INTERFACES):
@@ -83,30 +96,40 @@ def list_incomplete_files() -> list[str]:
 def release_bridges() -> None:
     """Undo `accept_bridges`. Raises HostError with instructions for doing it manually."""
     bindings = list_bindings()
-    if not bindings:
-        return
+    for zone in dict.fromkeys(zone for zone, _ in bindings):
+        _release(zone, [name for bound_zone, name in bindings if bound_zone == zone])
+    for file in list_files():
+        with suppress(OSError):  # a read-only /etc; the bindings that it lists are gone
+            on_host(file).unlink()
 
-    zone = bindings[0][0]
+
+def _release(zone: str, names: Sequence[str]) -> None:
     try:
-        for zone in dict.fromkeys(zone for zone, _ in bindings):
-            _edit_zone(zone, removed=INTERFACES)
+        _edit_zone(zone, zone_files.remove_interfaces, names)
         with open_object(_NAME, _OBJECT) as firewalld:
             if firewalld is not None:
-                for zone, name in bindings:
+                for name in names:
                     if firewalld.call(_ZONE_API, "getZoneOfInterface", name) == zone:
                         firewalld.call(_ZONE_API, "removeInterface", zone, name)
     except (OSError, SyntaxError, BusError) as error:
         action = f"remove the weave bridges from firewalld's zone {zone}"
-        raise _failure(action, "remove", zone, error) from error
+        raise _failure(action, "remove", zone, names, error) from error
 
 
 def list_bindings() -> Sequence[tuple[str, str]]:
-    """Return the (zone, interface) pairs that `release_bridges` removes."""
-    if not is_installed():
-        return ()
-
+    """Return the (zone, interface) pairs that `release_bridges` removes: ours, but not the operator's."""
     zones = read_zones(INTERFACES)
-    return [(zone, name) for name, zone in zones.items() if zone in (_DOCKER_ZONE, _TRUSTED_ZONE)]
+    bindings = [(zone, name) for name, zone in zones.items() if zone in (_DOCKER_ZONE, _TRUSTED_ZONE)]
+    if own_files.is_ours(_RECORD):
+        recorded = read_host_text(on_host(_RECORD)).splitlines()
+        return [(zone, name) for zone, name in bindings if f"{zone} {name}" in recorded]
+    # Up to 0.10.1, there was no record, and the bridge was added together with the wildcard.
+    return [(zone, name) for zone, name in bindings if name != BRIDGE or zone == zones.get(_NETWORK_BRIDGES)]
+
+
+def list_files() -> list[str]:
+    """Return the file that `release_bridges` removes."""
+    return [_RECORD] if own_files.is_ours(_RECORD) else []
 
 
 def find_zone(device: str) -> str:
@@ -139,11 +162,11 @@ def drops_bridged_ipv6() -> bool:
     return True  # the default
 
 
-def _failure(action: str, verb: str, zone: str, error: Exception) -> HostError:
-    options = " ".join(f"--{verb}-interface={name}" for name in INTERFACES)
+def _failure(action: str, verb: str, zone: str, names: Sequence[str], error: Exception) -> HostError:
+    options = " ".join((f"--zone={zone}", *(f"--{verb}-interface={name}" for name in names)))
     return HostError(
         f"cannot {action}: {error}",
-        hint=f"Run: firewall-cmd --permanent --zone={zone} {options}; firewall-cmd --reload",
+        hint=f"Run: firewall-cmd --permanent {options}; firewall-cmd {options}",
         code=Code.FIREWALL,
     )
 
@@ -153,26 +176,20 @@ def read_zones(interfaces: Sequence[str]) -> dict[str, str]:
     zones: dict[str, str] = {}
     for path in sorted(on_host(_ZONES).glob("*.xml")):
         try:
-            entries = ElementTree.parse(path).getroot().findall("interface")
+            names = zone_files.list_interfaces(path.read_bytes())
         except ElementTree.ParseError:
             continue  # firewalld also ignores such a file
-        names = [entry.get("name", "") for entry in entries]
         zones.update({name: path.stem for name in names if name in interfaces})
     return zones
 
 
-def _edit_zone(zone: str, *, added: Sequence[str] = (), removed: Sequence[str] = ()) -> None:
-    """Change the interfaces in a zone's file. Raises OSError or ParseError."""
-    path, shipped = (on_host(f"{directory}/{zone}.xml") for directory in (_ZONES, _SHIPPED_ZONES))
-    root = ElementTree.parse(path if path.exists() else shipped).getroot()
-    for entry in root.findall("interface"):
-        if entry.get("name") in removed:
-            root.remove(entry)
-    for name in added:
-        ElementTree.SubElement(root, "interface", name=name)
-    ElementTree.indent(root)
-    replace_file(path, ElementTree.tostring(root, encoding="utf-8", xml_declaration=True) + b"\n", mode=0o644)
-    if removed and shipped.exists():
-        ours, theirs = (ElementTree.canonicalize(from_file=file, strip_text=True) for file in (path, shipped))
-        if ours == theirs:
-            path.unlink()  # identical to the default again
+def _edit_zone(zone: str, edit: Callable[[bytes, Sequence[str]], bytes], names: Sequence[str]) -> None:
+    """Change the interfaces in a zone's file. Raises OSError or SyntaxError."""
+    own = f"{_ZONES}/{zone}.xml"
+    path, shipped = on_host(real_host_path(own)), on_host(f"{_SHIPPED_ZONES}/{zone}.xml")
+    content = edit((path if path.exists() else shipped).read_bytes(), names)
+    is_default = shipped.exists() and zone_files.is_equivalent(content, shipped.read_bytes())
+    if is_default and not on_host(own).is_symlink():
+        path.unlink()
+    else:
+        rewrite_file(path, content)

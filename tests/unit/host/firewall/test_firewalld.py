@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from pathlib import Path
 
 import pytest
@@ -81,3 +82,60 @@ def test_hosts_without_firewalld_are_left_alone(tmp_path: Path, monkeypatch: pyt
     firewalld.accept_bridges()
     firewalld.release_bridges()
     assert list(tmp_path.iterdir()) == []
+
+
+def bind(*names: str) -> str:
+    lines = "".join(f'  <interface name="{name}"/>\n' for name in names)
+    return TRUSTED.replace("</zone>", f"{lines}</zone>")
+
+
+@pytest.mark.parametrize("has_docker_zone", [False, True])
+def test_the_operators_binding_survives_a_reset(root: Path, has_docker_zone: bool) -> None:
+    own(root, "trusted").write_text(bind("weave"))
+    if has_docker_zone:
+        own(root, "docker").write_text(TRUSTED)
+    firewalld.release_bridges()  # without a launch
+    firewalld.accept_bridges()
+    assert {name for _, name in firewalld.list_bindings()} == OURS - {"weave"}
+    firewalld.release_bridges()
+    firewalld.release_bridges()
+    assert read_zones(firewalld.INTERFACES) == {"weave": "trusted"}
+    assert own(root, "trusted").read_text() == bind("weave")
+    assert [path.name for path in (root / "etc/firewalld").iterdir()] == ["zones"]
+
+
+@pytest.mark.parametrize("bound", [firewalld.INTERFACES, firewalld.INTERFACES[:2]])
+def test_bindings_of_earlier_releases_are_removed(root: Path, bound: tuple[str, ...]) -> None:
+    own(root, "trusted").write_text(bind(*bound).replace('"/>', '" />').replace('"1.0"', "'1.0'"))
+    firewalld.accept_bridges()
+    firewalld.release_bridges()
+    assert not own(root, "trusted").exists()
+
+
+@pytest.mark.parametrize("is_link", [False, True])
+def test_the_zone_file_keeps_its_comments_layout_and_mode(root: Path, is_link: bool) -> None:
+    comment = '\t<!-- für später:\n  <interface name="weave"/>\n</zone> -->\n'
+    before = (TRUSTED.replace("</zone>", f"{comment}</zone>") + "<!-- </zone> -->").encode("utf-8-sig")
+    file = root / "trusted.xml" if is_link else own(root, "trusted")
+    file.write_bytes(before)
+    file.chmod(0o640)
+    if is_link:
+        own(root, "trusted").symlink_to("../../../trusted.xml")
+    firewalld.accept_bridges()
+    assert read_zones(firewalld.INTERFACES) == dict.fromkeys(OURS, "trusted")
+    firewalld.release_bridges()
+    assert (file.read_bytes(), file.stat().st_mode & 0o777) == (before, 0o640)
+    assert own(root, "trusted").is_symlink() == is_link
+
+
+def test_files_of_a_removed_package_are_left_alone(root: Path) -> None:
+    shutil.rmtree(root / "usr")
+    firewalld.accept_bridges()
+    assert list((root / "etc/firewalld").rglob("*")) == [root / "etc/firewalld/zones"]
+
+
+def test_reset_removes_our_bindings_after_the_package_was_removed(root: Path) -> None:
+    firewalld.accept_bridges()
+    shutil.rmtree(root / "usr")
+    firewalld.release_bridges()
+    assert read_zones(firewalld.INTERFACES) == {}
