@@ -16,3 +16,8 @@ def covers(*findings: str) -> Callable[[_Test], _Test]:
     """
     assert findings
     return lambda test: test
+
+
+def fill_in(fix: str, address: str) -> str:
+    """Complete a firewall fix that asks for the other host's address. Any other fix stays as it is."""
+    return fix.partition("ADDRESS of each, run: ")[2].replace("ADDRESS", address) or fix

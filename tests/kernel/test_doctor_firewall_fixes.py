@@ -7,6 +7,7 @@ import subprocess
 import pytest
 
 from tests.advice import covers
+from tests.fakes.mesh_reports import mesh_report
 from tests.kernel.namespaces import Host, Underlay, call_in
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.doctor.checks.firewall import check_firewall
@@ -16,6 +17,7 @@ from weave_cli.cli.doctor.firewall_facts import read_firewall
 
 pytestmark = pytest.mark.kernel
 
+PEER = "10.8.0.1"
 ESTABLISHED = "-A OUTPUT -m conntrack --ctstate ESTABLISHED -j ACCEPT"
 DROP_HIGH_PORTS = "-A OUTPUT -p tcp --dport 1024:65535 -j DROP"
 
@@ -31,10 +33,14 @@ def make_host(underlay: Underlay, rules: list[str]) -> Host:
     return host
 
 
-def find_problems(host: Host) -> list[Finding]:
-    context = CheckContext(settings=read_settings({}), report=None)
+def find_problems(host: Host, peers: tuple[str, ...] = (PEER,)) -> list[Finding]:
+    report = mesh_report(len(peers) + 1, is_encrypted=False)
+    for connection, peer in zip(report["Router"]["Connections"], peers, strict=True):
+        connection["Address"] = f"{peer}:6783"
+    context = CheckContext(settings=read_settings({}), report=report)
     findings = call_in(host.namespace, lambda: list(check_firewall(read_firewall(context))))
-    return [finding for finding in findings if finding.verdict is not Verdict.OK]
+    on_ports = (finding for finding in findings if finding.code in ("firewall.ports", "firewall.policy"))
+    return [finding for finding in on_ports if finding.verdict is not Verdict.OK]
 
 
 @pytest.mark.parametrize(
@@ -75,3 +81,21 @@ def test_fixes_open_the_ports_and_keep_all_rules(underlay: Underlay, rules: list
     after = shell(host, "iptables -w -S").splitlines()
     assert [rule for rule in after if rule in before] == before
     assert all("port 678" in rule for rule in after if rule not in before)
+    assert all(f" {PEER}/32 " in rule for rule in after if rule not in before and "-A INPUT" in rule)
+
+
+@pytest.mark.parametrize("peers", [(), (PEER,), ("[fd00:8::1]",)], ids=["away", "ipv4", "ipv6"])
+def test_no_fix_widens_an_allowlist(underlay: Underlay, peers: tuple[str, ...]) -> None:
+    host = underlay.host()
+    host.add_ipv6()
+    shell(host, "ip -6 route replace default dev eth0")
+    for program, peer in (("iptables", PEER), ("ip6tables", "fd00:8::1")):
+        shell(host, f"{program} -w -A INPUT -s {peer} -j ACCEPT; {program} -w -P INPUT DROP")
+    shell(host, "ip6tables -w -A INPUT -p icmpv6 -j ACCEPT")
+    before = shell(host, "iptables -w -S; ip6tables -w -S")
+    problems = find_problems(host, peers)
+    for finding in problems:
+        shell(host, finding.fix)
+    assert shell(host, "iptables -w -S; ip6tables -w -S") == before
+    # Only a host that knows no peer needs a rule, and for IPv4. The other family gets a note.
+    assert [bool(finding.fix) for finding in problems] == ([False] if peers else [True, False])

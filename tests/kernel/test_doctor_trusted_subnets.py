@@ -50,6 +50,7 @@ def test_our_own_guard_is_not_reported(host: Host, peers: list[str]) -> None:
 
 def test_ports_that_peers_need_are_still_probed(host: Host) -> None:
     host.run("iptables -w -P INPUT DROP")
-    blocked = "chain INPUT of iptables blocks 6783/tcp, 6783/udp, 6785/udp{} from other hosts"
-    assert find_port_problems(host, ["10.8.0.1"]) == [blocked.format("")]
-    assert find_port_problems(host, ["10.8.0.1", "10.9.0.1"]) == [blocked.format(", 6784/udp")]
+    blocked = "chain INPUT of iptables blocks {} from other hosts"
+    encrypted = blocked.format("6783/tcp, 6783/udp, 6785/udp")
+    assert find_port_problems(host, ["10.8.0.1"]) == [encrypted]
+    assert find_port_problems(host, ["10.8.0.1", "10.9.0.1"]) == [encrypted, blocked.format("6784/udp")]

@@ -9,6 +9,7 @@ from typing import Final
 
 import pytest
 
+from tests.advice import fill_in
 from tests.lab import demo
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
@@ -45,7 +46,7 @@ def test_everyday_use(machine: Machine, peer: LabHost) -> None:
         assert example[0][0] == machine.name
         machine.run(example[0][1], timeout=_LAUNCH_S)
     with step("doctor on the firewall"):
-        apply_doctor_fixes(machine)
+        apply_doctor_fixes(machine, peer)
     with step("the rest of README.md's example"):
         for name, command in example[1:]:
             if " ping " in command:  # an emulated machine may miss the resolver's timeout
@@ -90,13 +91,13 @@ def test_everyday_use(machine: Machine, peer: LabHost) -> None:
         assert machine.sh(_LIST_LEFTOVERS).stdout == ""
 
 
-def apply_doctor_fixes(machine: Machine) -> None:
+def apply_doctor_fixes(machine: Machine, peer: LabHost) -> None:
     """Check that doctor reports exactly the expected firewall problems, and run its fixes."""
     fixes = {code: fix for code, fix in find_problems(machine).items() if code.startswith("firewall.")}
     blocked_names = {"firewall.dns"} if machine.row == WITHOUT_DOCKER_ZONE else set()
     assert set(fixes) == _EXPECTED_PROBLEMS[machine.row.firewall] | blocked_names
     for fix in fixes.values():
-        commands, _, remark = fix.partition("  # ")
+        commands, _, remark = fill_in(fix, peer.ip).partition("  # ")
         machine.run(commands)
         if "/etc/nftables.conf" in remark:
             kept = (" ".join(shlex.split(command)[1:]) for command in commands.split("; "))

@@ -6,6 +6,7 @@ from typing import Final
 
 import pytest
 
+from tests.advice import fill_in
 from tests.lab.checks import assert_refused, until
 from tests.lab.hosts import Lab, LabHost
 from tests.machines.checks import find_problems, wait_for_ping
@@ -39,7 +40,8 @@ def test_doctor_opens_the_firewall_for_ipv6(lab: Lab, machine: Machine, peer: La
     fixes = {code: fix for code, fix in find_problems(machine).items() if code.startswith("firewall.")}
     assert set(fixes) == {"firewall.policy", *(["firewall.bridge"] * has_filter)}
     for fix in fixes.values():
-        machine.run(fix.rpartition("for all of them: ")[2])  # that choice is left to the operator
+        command = fill_in(fix, lab.switch.address6(peer.number))
+        machine.run(command.rpartition("for all of them: ")[2])  # that choice is left to the operator
     peer.run("weave launch --ipv6 $HOST1_IPV6", timeout=300)
     check_connectivity(machine, peer, "-6")
 

@@ -46,9 +46,11 @@ def find_fixes(host, prefix=""):
     }
 
 
-def apply_fixes(host, *codes):
+def apply_fixes(host, peer, *codes):
+    host.run(f"weave connect {peer.ip}")
     fixes = find_fixes(host)
     assert set(fixes) == set(codes)
+    assert all(peer.ip in command for command in fixes["firewall.policy"].partition("  # ")[0].split("; "))
     stderr = host.sh("weave status connections").stderr
     for fix in fixes.values():
         assert fix in stderr
@@ -78,7 +80,7 @@ def test_a_host_with_ufw_and_one_with_its_own_nftables_rules(two_hosts):
     with firewalls_on(first, with_nft=False), firewalls_on(second):
         first.run("ufw --force enable")
         assert _CUT_OFF not in launch_with_containers(first)
-        apply_fixes(first, "firewall.policy")
+        apply_fixes(first, second, "firewall.policy")
 
         # The chain `forward` sees the traffic between containers only while bridges are filtered.
         second.run("nft -f -", stdin=_NFTABLES)
@@ -89,7 +91,7 @@ def test_a_host_with_ufw_and_one_with_its_own_nftables_rules(two_hosts):
         # Without root, doctor uses the programs of the image.
         assert set(find_fixes(second, AS_DOCKER_USER)) == {"firewall.policy", "firewall.dns"}
         second.set_bridge_filter(True)
-        apply_fixes(second, "firewall.policy", "firewall.bridge", "firewall.dns")
+        apply_fixes(second, first, "firewall.policy", "firewall.bridge", "firewall.dns")
 
         check_connection(first, second)
         check_wireguard_port_with_trusted_subnets(first)
@@ -103,6 +105,6 @@ def test_a_host_with_firewalld(two_hosts):
         start_firewalld(first)
         first.start_engine()
         assert _CUT_OFF not in launch_with_containers(first)
-        apply_fixes(first, "firewall.policy")
+        apply_fixes(first, second, "firewall.policy")
         launch_with_containers(second, "$HOST1")
         check_connection(first, second)

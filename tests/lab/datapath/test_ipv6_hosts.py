@@ -170,7 +170,7 @@ def test_doctor_names_the_rule_that_blocks_ipv6(lab: Lab, host: LabHost) -> None
     try:
         output = host.sh("weave doctor", timeout=120).stdout
         assert "IPv6: chain INPUT of ip6tables blocks 6783/tcp" in output
-        assert "ip6tables-nft -t filter -I INPUT -p tcp --dport 6783 -j ACCEPT" in output
+        assert "ip6tables-nft -t filter -I INPUT -s ADDRESS -p tcp --dport 6783 -j ACCEPT" in output
     finally:
         host.run("ip6tables -P INPUT ACCEPT; ip6tables -D INPUT -p icmpv6 -j ACCEPT")
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from tests.advice import fill_in
 from tests.lab.checks import until
 from tests.lab.daemons import add_resolvectl, install_daemons, start_resolved
 from tests.lab.doctor.diagnosis import LIMIT_S, diagnose
@@ -39,7 +40,7 @@ def follow(host: LabHost, finding: str, cause: str = "true", check: str = "true"
     host.run(cause, timeout=LIMIT_S)
     fixes = until(list_fixes, 90, f"doctor reports {finding}")
     for fix in dict.fromkeys(fixes):
-        host.run(fix, timeout=LIMIT_S)
+        host.run(fill_in(fix, "0.0.0.0/0"), timeout=LIMIT_S)
     until(lambda: not list_fixes(), 90, f"{finding} is gone after: {fixes}")
     host.run(check, timeout=LIMIT_S)
 

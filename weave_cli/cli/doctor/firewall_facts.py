@@ -33,7 +33,7 @@ from weave_cli.host.netlink.interfaces import find_interface_address
 from weave_cli.host.system.own_addresses import is_behind_weave
 from weave_cli.net.addresses import format_address, is_in_subnets, parse_address, parse_any_cidr, parse_cidr
 from weave_cli.net.overlays import choose_ports, list_kernel_ports
-from weave_cli.router_api.report.connections import is_self
+from weave_cli.router_api.report.connections import is_needed
 from weave_cli.router_api.report.reports import Report
 
 
@@ -73,6 +73,7 @@ def read_firewall(context: CheckContext) -> FirewallState:
     subnet = parse_cidr(context.ipam["DefaultSubnet"] if context.ipam else DEFAULT_RANGE)
     port_probe, probe_error = _probe_ports(context, ports, listing, ipv6=False)
     dns_probe = _probe_dns(context)
+    peers, peers6 = (tuple(_list_peers(context, ipv6=ipv6)) for ipv6 in (False, True))
     state = FirewallState(
         backend=backend,
         docker_backends=tuple(iptables.find_docker_backends()),
@@ -93,8 +94,12 @@ def read_firewall(context: CheckContext) -> FirewallState:
         omitted_suffix=find_omitted_suffix(),
         save_problem=find_save_problem(),
         drops_bridged_ipv6=_has_ipv6_networks(context) and drops_bridged_ipv6(),
+        is_used=bool(peers) or not peers6,
+        peers=peers,
+        is_encrypted=context.report["Router"]["Encryption"] if context.report else False,
+        trusted=_map_trusted(context, ipv6=False),
     )
-    uses_ipv6 = (port_probe is None and not probe_error) or bool(_list_peers(context, ipv6=True))
+    uses_ipv6 = (port_probe is None and not probe_error) or bool(peers6)
     port_probe, probe_error = _probe_ports(context, ports, listing6, ipv6=True)
     if port_probe is None and not probe_error:
         return state
@@ -106,8 +111,18 @@ def read_firewall(context: CheckContext) -> FirewallState:
         port_probe=port_probe,
         probe_error=probe_error,
         zone=_find_blocking_zone(port_probe),
+        is_used=uses_ipv6,
+        peers=peers6,
+        trusted=_map_trusted(context, ipv6=True),
     )
-    return replace(state, ipv6=ipv6, uses_ipv6=uses_ipv6)
+    return replace(state, ipv6=ipv6)
+
+
+def _map_trusted(context: CheckContext, *, ipv6: bool) -> dict[Port, tuple[str, ...]]:
+    if not (trusted := context.clear_sources):
+        return {}
+    subnets = tuple(subnet for subnet in map(str, trusted) if (":" in subnet) == ipv6)
+    return {("udp", choose_ports(context.port, trusted).vxlan): subnets}
 
 
 def _list_isolated_exposures(context: CheckContext) -> tuple[IsolatedExposure, ...]:
@@ -134,10 +149,10 @@ def _find_blocking_zone(result: PortProbe | None) -> str:
 
 def _list_peers(context: CheckContext, *, ipv6: bool) -> list[str]:
     """Return the IP addresses of connections and targets in one address family."""
-    hosts = (host_of(entry["Address"]) for entry in context.connections if not is_self(entry))
+    hosts = (host_of(entry["Address"]) for entry in context.connections if is_needed(entry))
     ips = [ip for ip in hosts if re.fullmatch("[0-9a-f]*:[0-9a-f:]*" if ipv6 else "[0-9.]+", ip)]
     # The mesh ports are closed to weave's own networks on purpose.
-    return [ip for ip in ips if not is_behind_weave(ip)]
+    return [ip for ip in dict.fromkeys(ips) if not is_behind_weave(ip)]
 
 
 def find_guarded_address(report: Report | None, listing: Sequence[str]) -> str:

@@ -1,4 +1,7 @@
-"""Commands that let weave's traffic through a firewall. They only add rules. No I/O."""
+"""Commands that let weave's traffic through a firewall. They only add rules. No I/O.
+
+`sources` are the addresses or subnets that a rule admits. If there are none, it admits every machine.
+"""
 
 from __future__ import annotations
 
@@ -20,11 +23,11 @@ _IPTABLES_PERSIST_HINT: Final = (
 )
 
 
-def accept_before(blocker: Blocker, program: str, peer: str) -> str:
+def accept_before(blocker: Blocker, program: str, sources: Sequence[str]) -> str:
     """Return the command that makes an exception to a rule. The rules ahead of it still apply."""
     rule = blocker.rule
     protocol, number = blocker.port
-    host = f" {rule.peer_option} {peer}" if rule.names_peers else ""
+    host = f" {rule.peer_option} {','.join(sources)}" if sources else ""
     end = "--sport" if blocker.drops_replies else "--dport"
     return (
         f"{program} -I {rule.chain} {rule.number}{host} -p {protocol} {end} {number} -j ACCEPT"
@@ -38,13 +41,15 @@ def accept_forwarding(program: str, bridges: Sequence[str]) -> str:
     return "; ".join(f"{program} {rule}" for rule in rules)
 
 
-def allow_in_ufw(ports: Sequence[Port], *, denied_on: str) -> str:
+def allow_in_ufw(ports: Sequence[Port], sources: Sequence[str], *, denied_on: str) -> str:
     """`denied_on` is the device on which a rule of the operator denies the ports; empty if none does."""
-    if not denied_on:
+    if not denied_on and not sources:
         return "; ".join(f"ufw allow {number}/{protocol}" for protocol, number in ports)
     # A plain `ufw allow` would come after that rule, or replace it.
+    allow = f"ufw prepend allow in on {quote_word(denied_on)}" if denied_on else "ufw allow"
     return "; ".join(
-        f"ufw prepend allow in on {quote_word(denied_on)} to any port {number} proto {protocol}"
+        f"{allow} from {source} to any port {number} proto {protocol}"
+        for source in sources or ["any"]
         for protocol, number in ports
     )
 
@@ -66,18 +71,32 @@ def accept_bridges(dropping_chain: DroppingChain) -> str:
     return "; ".join(rules) + _PERSIST_HINT
 
 
-def open_ports(dropping_chain: DroppingChain | None, ports: Sequence[Port], *, zone: str) -> str:
+def open_ports(
+    dropping_chain: DroppingChain | None,
+    ports: Sequence[Port],
+    sources: Sequence[str],
+    *,
+    zone: str,
+    is_ipv6: bool,
+) -> str:
     """Return the command that opens ports to other hosts.
 
     `dropping_chain` is None outside nftables. `zone` is the firewalld zone of the device to other hosts.
     """
     if dropping_chain is None or dropping_chain.is_iptables:
-        return _accept_ports(_insert_with_iptables(dropping_chain), ports) + _IPTABLES_PERSIST_HINT
+        match = f" -s {','.join(sources)}" if sources else ""
+        return _accept_ports(_insert_with_iptables(dropping_chain) + match, ports) + _IPTABLES_PERSIST_HINT
     if dropping_chain.is_firewalld:
-        added = " ".join(f"--add-port={n}/{name}" for name, n in ports)
-        return _configure_firewalld(added, zone=zone)
+        rule = f"rule family={'ipv6' if is_ipv6 else 'ipv4'}"
+        options = [
+            f"--add-rich-rule='{rule} source address={source} port port={number} protocol={name} accept'"
+            for source in sources
+            for name, number in ports
+        ] or [f"--add-port={number}/{name}" for name, number in ports]
+        return _configure_firewalld(" ".join(options), zone=zone)
+    match = f" {'ip6' if is_ipv6 else 'ip'} saddr '{{ {', '.join(sources)} }}'" if sources else ""
     return (
-        "; ".join(f"{dropping_chain.insert} {name} dport {number} accept" for name, number in ports)
+        "; ".join(f"{dropping_chain.insert}{match} {name} dport {number} accept" for name, number in ports)
         + _PERSIST_HINT
     )
 

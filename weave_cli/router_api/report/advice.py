@@ -109,7 +109,8 @@ _ADVICE: Final[Mapping[FailureCode, Advice]] = {
         (FailureCode.DIAL_TIMEOUT, FailureCode.TIMEOUT, FailureCode.UNREACHABLE),
         Advice(
             "the host is down, or TCP port {tcp_port} is filtered",
-            "ping -c 3 {host}  # open TCP port {tcp_port} there ({see_doctor}), or: weave forget {target}",
+            "ping -c 3 {host}  # open TCP port {tcp_port} there to this host ({see_doctor}),"
+            " or: weave forget {target}",
         ),
     ),
     FailureCode.LOOKUP_FAILED: Advice(
@@ -118,7 +119,7 @@ _ADVICE: Final[Mapping[FailureCode, Advice]] = {
     ),
     FailureCode.NO_OVERLAY: Advice(
         "UDP ports {port} and {data_port} are both blocked between the hosts",
-        "# open UDP ports {port} and {data_port} on both hosts ({see_doctor})",
+        "# open UDP ports {port} and {data_port} between the two hosts ({see_doctor})",
     ),
 }
 
@@ -229,7 +230,7 @@ def _explain_skew(skew_s: int, router: Router) -> Advice:
 
 
 def advise_on_ports(port: int) -> str:
-    return f"# open UDP ports {port} and {port + 1} on both hosts ({_SEE_DOCTOR})"
+    return f"# open UDP ports {port} and {port + 1} between the two hosts ({_SEE_DOCTOR})"
 
 
 def advise_on_mtu(path_mtu: object = None, router: Router | None = None) -> str:
@@ -266,7 +267,7 @@ def advise_on_slowdown(fallback: OverlayFallback, router: Router) -> str:
             return f"# on that host: weave relaunch --force --port={router['Port']}"
         case FallbackCode.BLACK_HOLE:
             return advise_on_mtu(router=router)
-    return f"# open UDP port {fallback.get('Port', data_port)} on both hosts ({_SEE_DOCTOR})"
+    return f"# open UDP port {fallback.get('Port', data_port)} between the two hosts ({_SEE_DOCTOR})"
 
 
 def advise_on_refused_change(user: int | None, socket: str | None) -> str:

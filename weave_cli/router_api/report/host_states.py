@@ -164,7 +164,7 @@ def _explain_blocked_relay(host: Host, relay: str, port: int) -> Host:
         state=HostState.NOT_RESPONDING,
         reason=f"UDP {port} to its relay {relay} is blocked",
         # Earlier releases do not resume sleeve after its timeout.
-        fix=f"# open UDP port {port} here and on the relay, and upgrade a relay that is older than 0.10.1",
+        fix=f"# open UDP port {port} between this host and the relay; upgrade a relay older than 0.10.1",
         is_relay_blocked=True,
     )
 

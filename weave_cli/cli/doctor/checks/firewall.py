@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from weave_cli.base.names import DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE
@@ -26,6 +26,7 @@ _JUMP: Final = re.compile(r"-(?:D|I|A) \S+ (?:\d+ )?-j WEAVE\S*")
 #: A rule that an operator added as an exception to the FORWARD policy.
 _ACCEPTED: Final = re.compile(r"-A (FORWARD|DOCKER-USER) .*-j ACCEPT$")
 _BLOCKED_PORT_EFFECT: Final = "other hosts cannot connect, or traffic takes a slower path"
+_UNKNOWN_PEER: Final = "ADDRESS"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -61,8 +62,14 @@ class FirewallState:
     """The bridges in Docker's own nftables table, which it has with firewall-backend=nftables."""
     ipv6: FirewallState | None = None
     """The state for IPv6, if the host has an IPv6 route."""
-    uses_ipv6: bool = False
-    """The host has IPv6 peers, or no IPv4."""
+    is_used: bool = True
+    """Peers use this address family, or are expected to while none is known."""
+    peers: tuple[str, ...] = ()
+    """The known addresses of other hosts in this family."""
+    is_encrypted: bool = False
+    """False also if that is unknown."""
+    trusted: Mapping[Port, tuple[str, ...]] = field(default_factory=dict)
+    """The port that an encrypted mesh uses without encryption, with its subnets in this family."""
     drops_bridged_ipv6: bool = False
     """Containers have IPv6 addresses, and firewalld drops their packets."""
     save_problem: str | None = None
@@ -84,6 +91,12 @@ class FirewallState:
     def peer(self) -> str:
         """The address that the ports were probed from; empty if they were not."""
         return "" if self.port_probe is None else self.port_probe.other
+
+    def list_sources(self, port: Port) -> tuple[str, ...]:
+        """Whom a fix may admit to a mesh port; empty for any machine, which only encryption makes safe."""
+        if self.is_encrypted and port not in self.trusted:
+            return ()
+        return self.trusted.get(port) or self.peers or (_UNKNOWN_PEER,)
 
 
 def check_firewall(state: FirewallState) -> Iterator[Finding]:
@@ -125,14 +138,11 @@ def _check_all(state: FirewallState) -> Iterator[Finding]:
         )
     has_ipv4_route = state.port_probe is not None or bool(state.probe_error)
     if has_ipv4_route or state.ipv6 is None:
-        yield from _check_ports(state)
+        yield from _check_family(state)
     if state.ipv6 is not None:
         rule_findings = _check_weave_rules(state.ipv6) if state.router_runs else ()
-        for finding in (*rule_findings, *_check_ports(state.ipv6)):
-            # Unused ports need not be open.
-            matters = state.uses_ipv6 or finding.code == "firewall.rules"
-            verdict = finding.verdict if matters else min(finding.verdict, Verdict.NOTE)
-            yield replace(finding, message=f"IPv6: {finding.message}", verdict=verdict)
+        for finding in (*rule_findings, *_check_family(state.ipv6)):
+            yield replace(finding, message=f"IPv6: {finding.message}")
     if state.dns_probe is not None:
         yield from _check_dns(state.dns_probe, state)
 
@@ -210,6 +220,14 @@ def _check_bridge(probe: BridgeProbe) -> Iterator[Finding]:
     )
 
 
+def _check_family(state: FirewallState) -> Iterator[Finding]:
+    for finding in _check_ports(state):
+        if state.is_used or finding.verdict <= Verdict.NOTE:
+            yield finding
+        else:
+            yield note(finding.code, finding.message, why="no known host uses this address family")
+
+
 def _check_ports(state: FirewallState) -> Iterator[Finding]:
     blocked_device = state.port_probe.device if state.port_probe and state.blocked else ""
     for bridge in state.lan_bridges:
@@ -229,9 +247,11 @@ def _check_ports(state: FirewallState) -> Iterator[Finding]:
         blocker.port for blocker in blockers if blocker.rule.chain == "INPUT" or blocker.drops_replies
     }
     others = [entry for entry in state.blocked if entry.port not in explained]
-    for dropping_chain in dict.fromkeys(entry.dropping_chain for entry in others):
-        ports = [entry.port for entry in others if entry.dropping_chain == dropping_chain]
-        yield _describe_blocked(dropping_chain, ports, state)
+    groups: dict[tuple[DroppingChain | None, tuple[str, ...]], list[Port]] = {}
+    for entry in others:
+        groups.setdefault((entry.dropping_chain, state.list_sources(entry.port)), []).append(entry.port)
+    for (dropping_chain, sources), ports in groups.items():
+        yield _describe_blocked(dropping_chain, ports, sources, state)
     if state.probe_error:
         yield note("firewall.ports", f"could not probe the mesh ports: {state.probe_error}")
     elif not blockers and not others:
@@ -258,11 +278,15 @@ def _describe_blocker(blocker: Blocker, state: FirewallState) -> Finding:
     traffic = f"{'replies from ' if blocker.drops_replies else ''}{protocol.upper()} port {number}"
     # Without replies, this host can still connect to the others.
     report = warning if blocker.drops_replies else failure
+    admits_clients = blocker.rule.chain == "INPUT" or blocker.drops_replies
+    sources = state.list_sources(blocker.port) if admits_clients else ()
+    if blocker.rule.names_peers:  # the exception is only for the host that was probed
+        sources = (state.peer if state.peer in state.peers else _UNKNOWN_PEER,)
     return report(
         "firewall.ports",
         f"a rule in {blocker.rule.chain} blocks {traffic}: {blocker.rule.text}",
         why=_BLOCKED_PORT_EFFECT,
-        fix=accept_before(blocker, state.backend, state.peer),
+        fix=_ask_for_peer(accept_before(blocker, state.backend, sources), sources),
     )
 
 
@@ -281,7 +305,7 @@ def _check_dns(probe: PortProbe, state: FirewallState) -> Iterator[Finding]:
 
 
 def _describe_blocked(
-    dropping_chain: DroppingChain | None, ports: Sequence[Port], state: FirewallState
+    dropping_chain: DroppingChain | None, ports: Sequence[Port], sources: Sequence[str], state: FirewallState
 ) -> Finding:
     named = ", ".join(f"{number}/{protocol}" for protocol, number in ports)
     has_ufw = any(line.startswith(("-N ufw-", "-N ufw6-")) for line in state.listing)
@@ -290,12 +314,21 @@ def _describe_blocked(
         culprit = "ufw"
         user_chain = "ufw6-user-input" if state.is_ipv6 else "ufw-user-input"
         is_denied = any(find_blockers(state.listing, user_chain, ports, state.peer))
-        fix = allow_in_ufw(ports, denied_on=state.port_probe.device if is_denied and state.port_probe else "")
+        fix = allow_in_ufw(
+            ports, sources, denied_on=state.port_probe.device if is_denied and state.port_probe else ""
+        )
     else:
         # If nftables did not drop the packet, iptables-legacy did.
         culprit = "an iptables-legacy rule" if dropping_chain is None else str(dropping_chain)
-        fix = open_ports(dropping_chain, ports, zone=state.zone)
+        fix = open_ports(dropping_chain, ports, sources, zone=state.zone, is_ipv6=state.is_ipv6)
     if state.is_ipv6:
         culprit, fix = (text.replace("iptables-", "ip6tables-") for text in (culprit, fix))
     message = f"{culprit} blocks {named} from other hosts"
-    return warning("firewall.policy", message, why=_BLOCKED_PORT_EFFECT, fix=fix)
+    return warning("firewall.policy", message, why=_BLOCKED_PORT_EFFECT, fix=_ask_for_peer(fix, sources))
+
+
+def _ask_for_peer(fix: str, sources: Sequence[str]) -> str:
+    """Make a command that lacks the other host's address a comment."""
+    if _UNKNOWN_PEER not in sources:
+        return fix
+    return f"# Admit only your other hosts. With the {_UNKNOWN_PEER} of each, run: {fix}"

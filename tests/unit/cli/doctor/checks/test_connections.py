@@ -79,9 +79,9 @@ def test_sleeve_is_expected_with_encryption_and_without_wireguard() -> None:
     [
         (
             "no heartbeats through UDP port 6784",
-            "# open UDP port 6784 on both hosts (weave doctor there shows the command)",
+            "# open UDP port 6784 between the two hosts (weave doctor there shows the command)",
         ),
-        ("no heartbeats through UDP port 6785", "# open UDP port 6785 on both hosts"),
+        ("no heartbeats through UDP port 6785", "# open UDP port 6785 between the two hosts"),
         ("this kernel has no WireGuard", "modprobe wireguard"),
         ("all hosts need the same --port", "# on that host: weave relaunch --force --port=6783"),
         ("packets get lost: set WEAVE_MTU lower on all hosts", "WEAVE_MTU=1280 weave relaunch"),
@@ -103,12 +103,13 @@ def test_vxlan_errors_have_a_fix(reason: str, fix: str) -> None:
         ),
         (
             "connection timed out",
-            "ping -c 3 10.0.0.2  # open TCP port 6783 there (weave doctor there shows the command),"
+            "ping -c 3 10.0.0.2  # open TCP port 6783 there to this host"
+            " (weave doctor there shows the command),"
             " or: weave forget 10.0.0.2:6783",
         ),
         (
             "no working forwarders to x",
-            "# open UDP ports 6783 and 6784 on both hosts (weave doctor there shows the command)",
+            "# open UDP ports 6783 and 6784 between the two hosts (weave doctor there shows the command)",
         ),
     ],
 )

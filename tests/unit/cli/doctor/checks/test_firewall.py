@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from tests.advice import fill_in
 from tests.unit.cli.doctor.checks.support import list_problems
 from weave_cli.cli.doctor.checks.firewall import FirewallState, check_firewall
 from weave_cli.cli.doctor.findings import Verdict
@@ -19,6 +20,8 @@ _FIREWALL = FirewallState(
     has_bridge=True,
     bridge_probe=BridgeProbe(passes=True),
     port_probe=PortProbe("eth0", ()),
+    peers=("192.0.2.7", "192.0.2.8"),
+    is_encrypted=True,
 )
 
 #: What Docker leaves in iptables when its firewall-backend is changed to nftables.
@@ -176,3 +179,30 @@ def test_ports_are_opened_in_the_firewall_that_blocks_them(state: FirewallState,
     fix, reminder, _ = finding.fix.partition("  # lasts until a reboot")
     assert fix == command
     assert bool(reminder) == command.startswith("iptables")
+
+
+_UFW = ("-N ufw-user-input",)
+
+
+@pytest.mark.parametrize(
+    ("state", "rule"),
+    [
+        (blocking(6784, dropping_chain=_IPTABLES), "-I INPUT -s {} -p udp"),
+        (blocking(6784, "-A INPUT -p udp -m udp --dport 6784 -j DROP"), "-I INPUT 1 -s {} -p udp"),
+        (blocking(6784, *_UFW), "ufw allow from {} to any port 6784 proto udp"),
+        (blocking(6784, *_UFW, "-A ufw-user-input -p udp --dport 6784 -j DROP"), "in on eth0 from {} to any"),
+        (blocking(6784, dropping_chain=_FIREWALLD), "family=ipv4 source address={} port port=6784"),
+        (blocking(6784, dropping_chain=DroppingChain("inet", "mine", "in", "in")), "ip saddr '{{ {} }}' udp"),
+    ],
+)
+def test_without_encryption_a_rule_names_its_source(state: FirewallState, rule: str) -> None:
+    def find_fix(**changes: object) -> str:
+        (fix,) = (finding.fix for finding in check_firewall(replace(state, **changes)) if finding.fix)
+        return fix
+
+    known = find_fix(is_encrypted=False, peers=("192.0.2.7",))
+    assert rule.format("192.0.2.7") in known and not known.startswith("#")
+    unknown = find_fix(is_encrypted=False, peers=())
+    assert unknown.startswith("#") and fill_in(unknown, "192.0.2.7") == known
+    assert "192.0.2.8" in find_fix(is_encrypted=False)
+    assert rule.format("10.9.0.0/16") in find_fix(trusted={("udp", 6784): ("10.9.0.0/16",)})
