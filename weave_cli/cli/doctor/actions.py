@@ -10,10 +10,12 @@ from typing import Any, Final
 
 from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import ExitStatus
+from weave_cli.base.settings import Settings
 from weave_cli.cli.doctor.connectivity.results import TargetResult
 from weave_cli.cli.doctor.connectivity.runner import run_test
 from weave_cli.cli.doctor.findings import Findings, Verdict, find_worst
 from weave_cli.cli.doctor.runner import run_checks
+from weave_cli.cli.framework.location import find_remote_host
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.framework.session import docker_session, root_session
 from weave_cli.cli.output.console import paint
@@ -57,7 +59,15 @@ def doctor(*, wait: float | None, verbose: bool) -> int:
     lines = format_findings(results, fold=sys.stdout.isatty() and not verbose)
     text = "".join(f"{line}\n" for line in lines)
     get_output().emit("Findings", {"verdict": worst.label, "findings": rows}, text=text)
+    if any(row["mend"] for row in rows):
+        _say_where_to_run(settings)
     return _EXIT_STATUSES.get(worst, ExitStatus.SUCCESS)
+
+
+def _say_where_to_run(settings: Settings) -> None:
+    """Only `weave` and `docker` follow DOCKER_HOST. Any other command would change the user's own machine."""
+    if host := find_remote_host(settings):
+        get_output().notice(f"Run these commands in a shell on {host}, where Docker runs.")
 
 
 def format_findings(results: Findings, *, fold: bool = False) -> Iterator[str]:
@@ -93,6 +103,7 @@ def connectivity(*, action: str, hosts: tuple[str, ...] | None) -> int:
     text = "".join(f"{line}\n" for line in format_results(results))
     get_output().emit("Connectivity", {"targets": list(map(_to_json, results))}, text=text)
     if any(result.loss for result in results):
+        _say_where_to_run(settings)
         return ExitStatus.BROKEN
     return ExitStatus.WARNINGS if any(result.notice for result in results) else ExitStatus.SUCCESS
 

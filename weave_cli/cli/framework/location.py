@@ -8,7 +8,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
-from weave_cli.base.settings import Settings
+from weave_cli.base.host_port import host_of
+from weave_cli.base.settings import Settings, host_root
 
 
 class Needs(Enum):
@@ -57,3 +58,11 @@ def runs_remotely(needs: Needs, settings: Settings) -> bool:
         is_root=os.geteuid() == 0,
         may_use_docker=os.access(settings.docker_socket, os.R_OK | os.W_OK),
     )
+
+
+def find_remote_host(settings: Settings) -> str | None:
+    """In a command that runs for a user on another machine, return that user's name for this host."""
+    scheme, _, rest = settings.client_host.partition("://")
+    if host_root() is None or scheme not in ("ssh", "tcp"):
+        return None
+    return host_of(rest.rpartition("@")[2].partition("/")[0])

@@ -19,7 +19,7 @@ from weave_cli.base.errors import RouterError, WeaveError
 from weave_cli.base.host_port import join_host_port, parse_listener
 from weave_cli.base.names import SWARM_DRIVER
 from weave_cli.base.settings import Settings, has_desktop, read_settings
-from weave_cli.cli.framework.location import Needs, runs_remotely
+from weave_cli.cli.framework.location import Needs, find_remote_host, runs_remotely
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.output.console import paint, print_stderr, print_wrapped, show, show_raw, write_file
 from weave_cli.cli.output.result import Output
@@ -208,8 +208,10 @@ def _warn_about_firewall(settings: Settings, output: Output) -> None:
         if may_be_blocked(report["Router"]["Connections"]):
             from weave_cli.cli.doctor.firewall_facts import find_firewall_problems
 
+            where = f" on {host}" if (host := find_remote_host(settings)) else ""
             for finding in find_firewall_problems(settings, report):
-                output.notice(f"WARNING: {finding.message}\nTo fix it: {finding.fix}", NoticeCode.FIREWALL)
+                text = f"WARNING: {finding.message}\nTo fix it{where}: {finding.fix}"
+                output.notice(text, NoticeCode.FIREWALL)
 
 
 def report(*, template: str | None) -> None:
