@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence, Set
 from contextlib import suppress
 from typing import Final
 
+from weave_cli.attach.address_fixes import advise_on_replacement
 from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError, UsageError
@@ -21,7 +22,6 @@ from weave_cli.host.netlink.netns import read_interfaces
 from weave_cli.net.addresses import Cidr, format_address, parse_address, parse_cidr
 from weave_cli.router_api.network_calls import list_host_copies, list_network_entries
 from weave_cli.router_api.network_copies import CopyState
-from weave_cli.router_api.report.address_fixes import advise_on_replacement
 from weave_cli.router_api.report.address_use import (
     AddressSource,
     UnrecordedAddress,
@@ -131,7 +131,7 @@ def warn_about_conflicts(
     for address, other in find_shared(sort_owners_first(api, used)):
         reporter.notice(
             f"WARNING: {address.user} and {other.user} have the same address {other.ip}.\n"
-            f"To give {other.user} another one: {_advise(api, other)}",
+            f"To give {other.user} another one: {_advise(client, api, other)}",
             NoticeCode.UNCLAIMED,
         )
     for entry in list_unrecorded(client, api, used):
@@ -140,7 +140,7 @@ def warn_about_conflicts(
             reporter.notice(
                 f"WARNING: {address.user} has the address {address.ip},"
                 f" which is also in use on {entry.holder}.\n"
-                f"To give {address.user} another one: {_advise(api, address)}",
+                f"To give {address.user} another one: {_advise(client, api, address)}",
                 NoticeCode.UNCLAIMED,
             )
     if pending:
@@ -152,8 +152,9 @@ def warn_about_conflicts(
         )
 
 
-def _advise(api: RouterClient, used: UsedAddress) -> str:
-    return advise_on_replacement(used, api.read_report().get("IPAM"), _read_local_problems(api, used.network))
+def _advise(client: Docker, api: RouterClient, used: UsedAddress) -> str:
+    ipam = api.read_report().get("IPAM")
+    return advise_on_replacement(client, used, ipam, _read_local_problems(api, used.network))
 
 
 def _read_local_problems(api: RouterClient, network: str) -> list[NetworkProblem]:

@@ -21,6 +21,10 @@ SNAP: Final = DockerService(
     "/var/snap/docker/current/config/daemon.json", "snap start docker", "snap restart docker"
 )
 
+#: Advice that stops containers without knowing them says what that costs.
+STOP_EFFECT: Final = "which deletes those that were run with --rm"
+RESTART_EFFECT: Final = f"without live-restore, restarting Docker stops all containers, {STOP_EFFECT}"
+
 _PACKAGED_DOCKERD: Final = ("/usr/bin/dockerd", "/usr/sbin/dockerd", "/usr/local/bin/dockerd")
 
 

@@ -7,7 +7,6 @@ from dataclasses import dataclass, field
 from hashlib import sha256
 from typing import Any, Final, NamedTuple
 
-from weave_cli.base.escaping import quote_word
 from weave_cli.base.names import DEFAULT_RANGE
 from weave_cli.deploy import flags
 from weave_cli.deploy.config_values import DOCKER_ARGS, Values, list_changed
@@ -103,13 +102,9 @@ class DefaultNetwork(NamedTuple):
             else f"has {'a' if has_route else 'no'} multicast route"
         )
 
-    def list_required_commands(self, name: str, wanted: NetworkSpec) -> list[str]:
-        """Return the commands that the user must run before the network can be recreated."""
-        removals = [f"docker rm -f {' '.join(self.pinned)}"] if self.pinned else []
-        if self.spec.subnet == wanted.subnet:  # stopped containers are moved to the new network
-            return ([f"docker stop {' '.join(self.running)}"] if self.running else []) + removals
-        members = sorted({*self.running, *self.stopped}.difference(self.pinned))
-        return [*(f"docker network disconnect {quote_word(name)} {member}" for member in members), *removals]
+    def is_blocked(self, wanted: NetworkSpec) -> bool:
+        """Whether containers prevent recreating it. Stopped ones are moved if the subnet stays the same."""
+        return bool(self.running or self.pinned) if self.spec.subnet == wanted.subnet else self.is_used
 
 
 def describe_network(config: HostConfig) -> NetworkSpec | None:
@@ -194,16 +189,3 @@ def list_pending(state: HostState) -> Iterator[Pending]:
             yield Pending(f"the {component} differs from the stored configuration in {', '.join(names)}")
     if state.managed and (names := list_changed(state.managed.values, config.values("swarm-plugin"))):
         yield Pending(f"the swarm plugin differs from the stored configuration in {', '.join(names)}")
-    if state.find_running("plugin") and (pending := find_pending_network(config, state.networks)):
-        yield pending
-
-
-def find_pending_network(config: HostConfig, networks: Mapping[str, DefaultNetwork]) -> Pending | None:
-    name = config.network_name
-    wanted = describe_network(config)
-    if wanted is None or (network := networks.get(name)) is None or network.spec == wanted:
-        return None
-    commands = network.list_required_commands(name, wanted)
-    reason = ", and Docker cannot change it while containers use it" if commands else ""
-    message = f"network {name} {network.describe_difference(wanted)}{reason}"
-    return Pending(message, "; ".join([*commands, "weave relaunch"]))

@@ -107,5 +107,5 @@ def _update_networks(goal: Goal, state: HostState) -> Iterator[Step]:
                 [] if network.is_used else [removal("network", other)]
             )
     old = state.networks.get(name)
-    differs = old and wanted and old.spec != wanted and not old.list_required_commands(name, wanted)
+    differs = old and wanted and old.spec != wanted and not old.is_blocked(wanted)
     yield Step(update_network).showing([PlannedAction("replace", "network", name)] if differs else [])

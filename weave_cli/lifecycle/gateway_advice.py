@@ -7,11 +7,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from weave_cli import __version__
-from weave_cli.base.docker_service import find_docker_service
+from weave_cli.base.docker_service import RESTART_EFFECT, find_docker_service
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, LABEL, MTU_OPTION
 from weave_cli.engine import gateway_network, lookup, networks
 from weave_cli.engine.client import Docker, read_engine_facts
-from weave_cli.engine.facts import Facts, read_networks, read_row_name
+from weave_cli.engine.facts import Facts
 from weave_cli.engine.gateway_settings import (
     BINDING_OPTION,
     ICC_OPTION,
@@ -26,6 +26,7 @@ from weave_cli.engine.gateway_settings import (
     read_options,
 )
 from weave_cli.engine.reconnection import prepare_reconnect
+from weave_cli.engine.restart_advice import advise_on_restart, advise_on_waiting
 
 _SWARM_TASK_LABEL: Final = "com.docker.swarm.task.id"
 #: Networks of these drivers have their own way out, or none.
@@ -71,6 +72,8 @@ def find_advice(client: Docker, bridge: Mapping[str, Any], settings: HostSetting
             "the swarm's containers are isolated from each other only by weave,"
             " and containers cannot reach the swarm's published ports on this host"
         )
+    if _list_ingress(client, bridge):
+        effects.append(RESTART_EFFECT)
     # Unless Docker is configured for a lower MTU, its other bridges have the same problem.
     loses_packets = is_too_large and bool(rows) and _has_mtu_setting(client, settings)
 
@@ -81,7 +84,9 @@ def find_advice(client: Docker, bridge: Mapping[str, Any], settings: HostSetting
     return GatewayAdvice(
         message,
         why="; ".join(effects) or "outbound traffic and published ports differ from those on other bridges",
-        fix=_postpone(inspected.busy) or _describe_fix(client, bridge, members, settings),
+        fix=advise_on_waiting(inspected.busy)
+        if inspected.busy
+        else _describe_fix(client, bridge, members, settings),
         is_harmful=is_exposed or loses_packets,
     )
 
@@ -118,12 +123,6 @@ def _list_ports(container: Facts, binding: Difference | None) -> Iterator[str]:
         yield from (f"{number}/{port.partition('/')[2]}" for number in sorted(numbers))
 
 
-def _postpone(busy: Sequence[Facts]) -> str:
-    """Return the advice if there are busy containers. Commands without them would fail, or cut them off."""
-    names = ", ".join(sorted(map(read_row_name, busy)))
-    return f"# run 'weave doctor' when these containers are no longer busy: {names}" if busy else ""
-
-
 def _describe_fix(
     client: Docker, bridge: Mapping[str, Any], members: Sequence[Facts], settings: HostSettings
 ) -> str:
@@ -131,63 +130,50 @@ def _describe_fix(
     tasks = [member for member in members if _SWARM_TASK_LABEL in (member["Config"].get("Labels") or {})]
     if tasks:  # the swarm would replace them as soon as they stop
         return "# on a manager: docker node update --availability drain NODE; then run 'weave doctor' again"
-    before: list[str] = []
-    after: list[str] = []
-    # Stopping would delete a container that was run with --rm.
-    lasting = [member for member in members if not member["HostConfig"].get("AutoRemove")]
-    guests = _inspect_guests(client, lasting)
-    if guests.busy:
-        return _postpone(guests.busy)
-    lasting_guests = [guest for guest in guests.details if not guest["HostConfig"].get("AutoRemove")]
-    if stopped := [*map(_name, lasting + lasting_guests)]:
-        before.append(f"docker stop {' '.join(stopped)}")
-    for name, network, connect in _list_reconnections(client, bridge, members, lasting):
-        before.append(f"docker network disconnect {shlex.quote(network)} {name}")
-        after.append(connect)
-    if read_engine_facts(client).is_in_swarm:
-        endpoints = bridge.get("Containers") or {}
-        ingress = [entry["Name"] for key, entry in endpoints.items() if key.endswith("-sbox")]
-        before += (f"docker network disconnect -f {DOCKER_GATEWAY_BRIDGE} {name}" for name in ingress)
-        if ingress:  # only a restart connects the swarm's routing mesh again
-            after = [find_docker_service().restart, "weave relaunch", *after]
-    if stopped:
-        after.append(f"docker start {' '.join(stopped)}")
+    ingress = _list_ingress(client, bridge)
+    steps = [f"docker network disconnect -f {DOCKER_GATEWAY_BRIDGE} {name}" for name in ingress]
     by_weave = is_isolated_by_weave(bridge) and not _hinders_swarm(client, bridge)
     creation = _describe_creation(bridge, settings, by_weave=by_weave)
-    replace = f"docker network rm {DOCKER_GATEWAY_BRIDGE} && {creation}"
-    return "; ".join([*before, replace, *after])
+    steps.append(f"docker network rm {DOCKER_GATEWAY_BRIDGE} && {creation}")
+    if ingress:  # only a restart connects the swarm's routing mesh again
+        steps += [find_docker_service().restart, "weave relaunch"]
+    return advise_on_vacating(client, bridge, "; ".join(steps))
 
 
-def _inspect_guests(client: Docker, owners: Sequence[Facts]) -> lookup.Inspected:
-    """Inspect the containers in the network namespaces of the owners, which a restart would cut off."""
-    modes = {f"container:{key}" for owner in owners for key in (owner["Id"], _name(owner))}
-    rows = lookup.list_container_rows(client)
-    guests = (row for row in rows if (row.get("HostConfig") or {}).get("NetworkMode") in modes)
-    return lookup.inspect_rows(client, guests)
+def _list_ingress(client: Docker, bridge: Facts) -> list[str]:
+    """Return the names of the endpoints of the swarm's routing mesh."""
+    endpoints = (bridge.get("Containers") or {}) if read_engine_facts(client).is_in_swarm else {}
+    return [entry["Name"] for key, entry in endpoints.items() if key.endswith("-sbox")]
 
 
-class _Reconnection(NamedTuple):
-    container: str
-    network: str
-    command: str
+def advise_on_vacating(client: Docker, bridge: Facts, change: str) -> str:
+    """Return commands that take all containers off the bridge, run `change`, and bring them back."""
+    endpoints = bridge.get("Containers") or {}
+    rows = [row for row in lookup.list_container_rows(client, all=True) if row["Id"] in endpoints]
+    inspected = lookup.inspect_rows(client, rows)
+    if inspected.busy:
+        return advise_on_waiting(inspected.busy)
+    members = sorted(inspected.details, key=_name)
+    direct = dict(_list_direct_members(client, bridge, members))
+    disconnects = (f"docker network disconnect {DOCKER_GATEWAY_BRIDGE} {name}" for name in direct)
+    indirect = [
+        row["Name"]
+        for row in lookup.list_network_rows(client)
+        if row["Driver"] not in _DRIVERS_WITHOUT_GATEWAY and not row["Internal"]
+    ]
+    change = "; ".join([*disconnects, change, *direct.values()])
+    return advise_on_restart(client, [*map(_name, members)], networks=indirect, change=change)
 
 
-def _list_reconnections(
-    client: Docker, bridge: Mapping[str, Any], members: Sequence[Facts], lasting: Sequence[Facts]
-) -> Iterator[_Reconnection]:
-    """Yield the connections that stopping does not end: of `--rm` containers, and to the bridge itself."""
-    rows = lookup.list_network_rows(client)
-    indirect = {
-        row["Name"] for row in rows if row["Driver"] not in _DRIVERS_WITHOUT_GATEWAY and not row["Internal"]
-    }
+def _list_direct_members(
+    client: Docker, bridge: Facts, members: Sequence[Facts]
+) -> Iterator[tuple[str, str]]:
+    """Yield the containers that refer to the bridge even when stopped, each with its connect command."""
     for member in members:
-        names = {DOCKER_GATEWAY_BRIDGE} if member in lasting else {DOCKER_GATEWAY_BRIDGE, *indirect}
-        for network in sorted(names.intersection(read_networks(member))):
-            if endpoint := prepare_reconnect(client, member["Id"], network):
-                yield _Reconnection(endpoint.name, network, endpoint.connect_command(network))
+        if endpoint := prepare_reconnect(client, member["Id"], DOCKER_GATEWAY_BRIDGE):
+            yield endpoint.name, endpoint.connect_command(DOCKER_GATEWAY_BRIDGE)
     for name in networks.list_stopped(client, bridge):
-        command = f"docker network connect {DOCKER_GATEWAY_BRIDGE} {name}"
-        yield _Reconnection(name, DOCKER_GATEWAY_BRIDGE, command)
+        yield name, f"docker network connect {DOCKER_GATEWAY_BRIDGE} {name}"
 
 
 def _describe_creation(bridge: Mapping[str, Any], settings: HostSettings, *, by_weave: bool) -> str:

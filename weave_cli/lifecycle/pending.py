@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from collections.abc import Mapping
 
 from weave_cli.base.errors import UsageError
+from weave_cli.base.escaping import quote_word
 from weave_cli.base.settings import Settings, host_root
 from weave_cli.deploy import recovery_job, services
-from weave_cli.deploy.host_config import list_ignored
-from weave_cli.deploy.host_state import Pending, describe_network, list_pending
+from weave_cli.deploy.host_config import HostConfig, list_ignored
+from weave_cli.deploy.host_state import DefaultNetwork, NetworkSpec, Pending, describe_network, list_pending
 from weave_cli.deploy.legacy import find_config, use_stored_name
 from weave_cli.deploy.observation import observe_daemons, read_default_networks
 from weave_cli.engine.client import Docker
+from weave_cli.engine.restart_advice import advise_on_restart
 from weave_cli.lifecycle import record
 
 
@@ -24,16 +26,44 @@ def read_pending(client: Docker, settings: Settings) -> list[Pending]:
         state = observe_daemons(client, use_stored_name(settings, config), config)
         if record.exists() or state.staged or recovery_job.is_legacy(client):
             return [Pending(_describe_change(has_job=recovery_job.exists(client)))]
+        network = None
         if state.find_running("router") and state.find_running("plugin"):
             outdated = read_default_networks(client, except_spec=describe_network(config))
-            state = replace(state, networks=outdated)
+            network = find_pending_network(client, config, outdated)
         ignored = [
             Pending(message, "weave relaunch  # after you have corrected the file")
             for message in list_ignored()
         ]
-        return [*ignored, *list_pending(state)]
+        return [*ignored, *list_pending(state), *filter(None, [network])]
     except UsageError as error:
         return [Pending(f"the stored configuration has an invalid value: {error.message}")]
+
+
+def find_pending_network(
+    client: Docker, config: HostConfig, networks: Mapping[str, DefaultNetwork]
+) -> Pending | None:
+    name = config.network_name
+    wanted = describe_network(config)
+    if wanted is None or (network := networks.get(name)) is None or network.spec == wanted:
+        return None
+    message = f"network {name} {network.describe_difference(wanted)}"
+    if not network.is_blocked(wanted):
+        return Pending(message)
+    fix = _advise_on_network(client, name, network, wanted)
+    return Pending(f"{message}, and Docker cannot change it while containers use it", fix)
+
+
+def _advise_on_network(client: Docker, name: str, network: DefaultNetwork, wanted: NetworkSpec) -> str:
+    if network.pinned:
+        return (
+            f"# These containers refer to the network by its ID: {', '.join(network.pinned)}. Recreate them"
+            f" with --network={quote_word(name)}, which deletes their files. Then run 'weave relaunch'."
+        )
+    if network.spec.subnet == wanted.subnet:
+        return advise_on_restart(client, network.running, networks=[name], change="weave relaunch")
+    members = sorted({*network.running, *network.stopped})
+    disconnects = (f"docker network disconnect {quote_word(name)} {member}" for member in members)
+    return f"{'; '.join(disconnects)}; weave relaunch  # then connect them again, with their aliases"
 
 
 def _describe_change(*, has_job: bool) -> str:

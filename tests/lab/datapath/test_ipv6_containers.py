@@ -202,7 +202,7 @@ def test_existing_network_gets_ipv6_once_its_containers_stop(host: LabHost) -> N
     start(host, "db", "--net=weave --ip 10.32.0.9")
     host.run("weave stop")
     output = host.run("weave launch --ipv6 2>&1", timeout=120)
-    assert "network weave has no IPv6" in output and "docker stop db; weave relaunch" in output
+    assert "network weave has no IPv6" in output and "docker stop db && weave relaunch" in output
     host.run("docker stop -t 0 db")
     assert "was recreated" in host.run("weave launch-plugin 2>&1", timeout=120)
     host.run("docker start db")

@@ -102,6 +102,7 @@ def test_the_gateway_bridge_gets_ipv6_when_that_is_safe(lab: Lab, dual_stack: Tw
     assert [problem.split(":")[0] for problem in list_problems(host, "gateway")] == ["gateway.ipv6"]
     host.run(output.partition("To change it: ")[2].splitlines()[0], timeout=120)
     assert "proto ra" in host.run("ip -6 route show default")
+    host.run("docker exec old true && docker rm -f old")
     check_external_ipv6(lab, host, client)
     host.run("weave reset --force")
     assert (host.run(_HAS_IPV6), host.run(_SUBNETS)) == ("false", "172.30.0.0/24")

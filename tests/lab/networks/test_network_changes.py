@@ -84,7 +84,10 @@ def test_a_local_network_is_reported_and_becomes_shared_as_in_the_guide(launched
     assert host2.run("docker network inspect -f '{{.Driver}}' proxy") == "bridge", "it is only a comment"
     fix = advice.partition("run on host2: ")[2]
     assert fix.startswith("docker stop app")
-    assert fix in output and fix in section and fix in host1.run("weave status")
+    assert fix in section
+    assert all(
+        "run on host2: weave doctor" in " ".join(text.split()) for text in (output, host1.run("weave status"))
+    )
     host2.run(fix)
     wait_for_ping(host1, "traefik", address(host2, "app"))
     assert "app-alias" in host2.run("docker inspect app")
@@ -175,7 +178,7 @@ def test_both_sides_of_a_partition_keep_working(lab: Lab, launched_pair: Pair, t
     url = host1.run("weave status --web")
     with open_page(url, namespace=host1.outside("/proc/1/ns/net"), directory=tmp_path) as page:
         page.shows("Problems: 1 of 2 hosts")
-        page.shows("Fix, on host2: docker stop cache db")
+        page.shows("Fix, on host2: weave doctor")
         page.shows("Exposed on host1 (hub)")
         page.shows("Hubs: traefik")
         page.save_screenshot(tmp_path / "conflict.png")

@@ -42,7 +42,7 @@ def read_metric(host, name):
 
 
 def check_and_fix_duplicate(hosts, ip, containers):
-    """All views of both hosts name the same container to restart, and that ends the duplicate."""
+    """All views of both hosts name the same host, where doctor's fix ends the duplicate."""
     message = f"address {ip} is used by"
 
     def read_fixes():
@@ -55,15 +55,14 @@ def check_and_fix_duplicate(hosts, ip, containers):
 
     fixes = until(read_fixes, 60, "both hosts report the duplicate")
     keeper, loser = sorted(hosts, key=lambda host: bool(fixes[host.name]))
-    restart = f"docker restart {containers[loser.name]}"
-    assert fixes == {keeper.name: None, loser.name: restart}
+    assert fixes == {keeper.name: None, loser.name: "weave doctor"}
     for host in hosts:
         status = " ".join(host.run("weave status").split())
-        assert message in status and f"On {loser.name}, run: {restart}" in status
+        assert message in status and f"On {loser.name}, run: weave doctor" in status
         with host.terminal("weave status") as terminal:
             terminal.wait_for(r"PROBLEMS +2 of 2 hosts")
         assert read_metric(host, "weave_duplicate_addresses")
-    assert find_fix(keeper, "may reach the wrong one") == f"# on {loser.name}: {restart}"
+    assert find_fix(keeper, "may reach the wrong one") == f"# on {loser.name}: weave doctor"
     loser.run(find_fix(loser, f"{ip}"))
     assert address(keeper, containers[keeper.name]) == ip != address(loser, containers[loser.name])
     for host in hosts:

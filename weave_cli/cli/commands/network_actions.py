@@ -10,6 +10,7 @@ from contextlib import suppress
 from typing import Final
 
 from weave_cli.base.clock import read_steady
+from weave_cli.base.docker_service import STOP_EFFECT
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError, RouterError, UsageError
 from weave_cli.base.escaping import escape_line
@@ -202,7 +203,10 @@ def _explain_existing(network: DockerNetwork) -> UsageError:
     if network.driver == MESH_DRIVER:
         hint = "Choose another name."
     else:
-        hint = "Choose another name. To share a local network, stop its containers and remove it first."
+        hint = (
+            f"Choose another name. To share a local network, stop its containers, {STOP_EFFECT},"
+            " and remove it first."
+        )
     return UsageError(f"network {name} already exists in Docker on this host", hint=hint)
 
 

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import platform
+import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import replace
 from itertools import chain
 from typing import Final
 
+from weave_cli.base.docker_service import RESTART_EFFECT
 from weave_cli.base.errors import WeaveError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.settings import Settings, wants_traceback
@@ -38,6 +41,8 @@ from weave_cli.cli.doctor.firewall_facts import read_firewall
 from weave_cli.cli.output.console import BUG_HINT, describe_bug, print_bug
 from weave_cli.host.kernel_probe import probe_kernel
 
+_RESTARTS_DOCKER: Final = re.compile(r"\brestart docker\b", re.IGNORECASE)
+
 #: In order of dependency: a problem in one category can cause those in later ones.
 CATEGORIES: Final[Mapping[str, Callable[[CheckContext], Iterable[Finding]]]] = {
     "kernel": lambda _: host.check_kernel(platform.release(), probe_kernel()),
@@ -56,7 +61,7 @@ CATEGORIES: Final[Mapping[str, Callable[[CheckContext], Iterable[Finding]]]] = {
     "names": peers.check_names,
     "versions": lambda context: check_versions(context.report),
     "plugin": check_plugin,
-    "networks": lambda context: check_networks(context.report),
+    "networks": lambda context: check_networks(context.client, context.report),
     "gateway": check_gateway,
     "containers": containers.check_containers,
     "dns": check_resolvers,
@@ -74,7 +79,7 @@ def run_checks(settings: Settings) -> Findings:
 
 def run_check(name: str, context: CheckContext) -> Iterator[Finding]:
     try:
-        yield from CATEGORIES[name](context)
+        yield from map(_add_restart_effect, CATEGORIES[name](context))
     except DockerRequiredError:
         yield note(f"{name}.unchecked", "not checked: needs Docker")
     except (WeaveError, OSError) as error:
@@ -94,3 +99,10 @@ def run_check(name: str, context: CheckContext) -> Iterator[Finding]:
             why="problems in this category may go unnoticed",
             fix=as_comment(BUG_HINT),
         )
+
+
+def _add_restart_effect(finding: Finding) -> Finding:
+    """Say what a restart of Docker costs, ahead of each fix that needs one."""
+    if not _RESTARTS_DOCKER.search(finding.fix) or RESTART_EFFECT in finding.message + finding.why:
+        return finding
+    return replace(finding, why="; ".join(filter(None, (finding.why, RESTART_EFFECT))))

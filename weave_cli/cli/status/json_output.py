@@ -15,14 +15,13 @@ from weave_cli.cli.output.result import Data, Output
 from weave_cli.cli.status.topology import HostLink, read_topology
 from weave_cli.deploy.status import DaemonStatus, read_daemon_status, read_report
 from weave_cli.router_api.container_records import Health
-from weave_cli.router_api.report.address_conflicts import format_replacement
 from weave_cli.router_api.report.dns import Dns, DnsContainer, list_live_names, map_named_addresses
 from weave_cli.router_api.report.exposures import ExposureStatus
 from weave_cli.router_api.report.ipam import Ipam, find_ring_state, list_owners
 from weave_cli.router_api.report.leaks import Leaks
 from weave_cli.router_api.report.limited_names import read_names
 from weave_cli.router_api.report.mesh import CONNECTION_STATES, Peer, PeerConnection
-from weave_cli.router_api.report.networks import NetworkProblem, format_fix
+from weave_cli.router_api.report.networks import ASK_DOCTOR, NetworkProblem, format_fix
 from weave_cli.router_api.report.reports import Report, Storage
 from weave_cli.router_api.responses import NoAllocatorError, NoDnsError
 from weave_cli.router_api.sync import STATUS_TIMEOUT_S
@@ -95,7 +94,6 @@ def _problem(problem: NetworkProblem) -> dict[str, Any]:
 
 
 def _duplicates(report: Report) -> list[dict[str, Any]]:
-    problems = report.get("NetworkProblems", [])
     return [
         {
             "address": duplicate["Address"],
@@ -104,7 +102,7 @@ def _duplicates(report: Report) -> list[dict[str, Any]]:
                     "host": user["NickName"],
                     "container": user["Container"] or None,
                     "network": user["Network"],
-                    "fix": None if user["IsRightful"] else format_replacement(user, problems),
+                    "fix": None if user["IsRightful"] else ASK_DOCTOR,
                 }
                 for user in duplicate["Users"]
             ],

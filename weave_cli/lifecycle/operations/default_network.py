@@ -12,13 +12,14 @@ from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError
 from weave_cli.base.names import MESH_DRIVER, MULTICAST_OPTION
 from weave_cli.base.reporter import Reporter
-from weave_cli.deploy.host_state import NetworkSpec, describe_network, find_pending_network
+from weave_cli.deploy.host_state import NetworkSpec, describe_network
 from weave_cli.deploy.observation import read_default_networks
 from weave_cli.engine import networks
 from weave_cli.engine.client import Docker
 from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.engine.reconnection import DisconnectedContainer, list_disconnected, reconnect, start_if_due
 from weave_cli.lifecycle.operations.gateway_bridge import ensure_gateway_ipv6, ensure_gateway_settings
+from weave_cli.lifecycle.pending import find_pending_network
 from weave_cli.lifecycle.session import LaunchSession, Session
 from weave_cli.router_api.sync import RouterClient
 
@@ -35,8 +36,8 @@ def update_network(session: LaunchSession) -> None:
     wanted = describe_network(config)
     if wanted is not None and RouterClient(config.router_settings(session.settings).http_address).is_ready():
         existing = read_default_networks(client)  # containers may have come or gone since the plan
-        pending = find_pending_network(config, existing)
-        if pending and existing[name].list_required_commands(name, wanted):
+        pending = find_pending_network(client, config, existing)
+        if pending and existing[name].is_blocked(wanted):
             reporter.notice(
                 f"WARNING: {pending.message}.\nTo change it: {pending.fix}", NoticeCode.NETWORK_KEPT
             )

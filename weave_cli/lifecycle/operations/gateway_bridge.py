@@ -13,7 +13,7 @@ from datetime import timedelta
 from typing import Final, NamedTuple
 
 from weave_cli import __version__
-from weave_cli.base.docker_service import find_docker_service
+from weave_cli.base.docker_service import RESTART_EFFECT, find_docker_service
 from weave_cli.base.errors import DockerError, HostError
 from weave_cli.base.interrupts import uninterruptible
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, LABEL, PLUGIN_DRIVERS
@@ -49,7 +49,7 @@ from weave_cli.host.firewall.iptables import docker_manages_ipv6
 from weave_cli.host.netlink.routes import read_uplink_mtu
 from weave_cli.host.system.own_addresses import list_external_ipv6
 from weave_cli.host.system.sysctls import list_autoconfigured_interfaces
-from weave_cli.lifecycle.gateway_advice import find_advice
+from weave_cli.lifecycle.gateway_advice import advise_on_vacating, find_advice
 from weave_cli.lifecycle.guest_advice import find_guest_advice
 from weave_cli.lifecycle.session import Session
 
@@ -66,6 +66,10 @@ class Obstacle(NamedTuple):
     reason: str
     fix: str
     is_command: bool = False
+
+
+#: Its fix encloses the relaunch.
+_IN_USE: Final = Obstacle("containers use it", "", is_command=True)
 
 
 def read_host_settings(client: Docker) -> HostSettings:
@@ -112,11 +116,13 @@ def needs_ipv6(client: Docker) -> bool:
 def list_obstacles(client: Docker) -> Iterator[Obstacle]:
     engine = read_engine_facts(client)
     if has_lost_docker_rules(client.settings.docker_socket):
-        yield Obstacle(DOCKER_RULES_LOST, find_docker_service().restart, is_command=True)
+        yield Obstacle(
+            f"{DOCKER_RULES_LOST} ({RESTART_EFFECT})", find_docker_service().restart, is_command=True
+        )
     elif not docker_manages_ipv6():
         experimental = ' and "experimental": true' if is_older(engine.version, "27") else ""
         yield Obstacle(
-            "Docker does not manage ip6tables",
+            f"Docker does not manage ip6tables ({RESTART_EFFECT})",
             f'set "ip6tables": true{experimental} in {find_docker_service().config_file}, and restart Docker',
         )
     if devices := list_autoconfigured_interfaces():
@@ -128,19 +134,20 @@ def list_obstacles(client: Docker) -> Iterator[Obstacle]:
         )
     if engine.is_in_swarm:
         yield Obstacle("the swarm uses it", "leave the swarm until the next step is done")
-    elif endpoints := (inspect_gateway(client) or {}).get("Containers"):
-        names = {row["Id"]: row["Names"][0].removeprefix("/") for row in lookup.list_container_rows(client)}
-        running = sorted(names.get(key, key[:12]) for key in endpoints)
-        yield Obstacle("containers use it", f"docker stop {' '.join(running)}", is_command=True)
+    elif (inspect_gateway(client) or {}).get("Containers"):
+        yield _IN_USE
     if (bridge := inspect_gateway(client)) and (stopped := networks.list_stopped(client, bridge)):
         yield Obstacle(
             "stopped containers could not start on a new one", f"disconnect {', '.join(stopped)} from it"
         )
 
 
-def describe_fix(obstacles: list[Obstacle]) -> str:
+def describe_fix(client: Docker, obstacles: list[Obstacle]) -> str:
     """Return a line for a shell, which is a comment if any step is manual."""
-    steps = "; ".join([*(obstacle.fix for obstacle in obstacles), "weave relaunch"])
+    relaunch = "weave relaunch"
+    if _IN_USE in obstacles and (bridge := inspect_gateway(client)):
+        relaunch = advise_on_vacating(client, bridge, relaunch)
+    steps = "; ".join(filter(None, [*(obstacle.fix for obstacle in obstacles), relaunch]))
     return steps if all(obstacle.is_command for obstacle in obstacles) else f"# {steps}"
 
 
@@ -162,7 +169,7 @@ def ensure_gateway_ipv6(client: Docker, reporter: Reporter) -> None:
     reporter.notice(
         f"WARNING: {DOCKER_GATEWAY_BRIDGE} has no IPv6, so {NO_IPV6_CONSEQUENCE}.\n"
         f"It was not changed: {'; '.join(obstacle.reason for obstacle in obstacles)}.\n"
-        f"To change it: {describe_fix(obstacles)}"
+        f"To change it: {describe_fix(client, obstacles)}"
     )
 
 

@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from typing import Final, TypedDict
+from typing import TypedDict
 
-from weave_cli.base.escaping import quote_word
-from weave_cli.router_api.report.networks import NetworkProblem, format_update
-
-#: Only the container's own host knows how the address was assigned, and thus how to replace it.
-ASK_DOCTOR: Final = "weave doctor"
+from weave_cli.base.docker_service import STOP_EFFECT
+from weave_cli.router_api.report.networks import ASK_DOCTOR
 
 
 class AddressUser(TypedDict):
@@ -56,26 +52,9 @@ def list_yielding(duplicate: DuplicateAddress) -> list[AddressUser]:
     return [user for user in duplicate["Users"] if not user["IsRightful"]]
 
 
-def find_network_fix(user: AddressUser, problems: Iterable[NetworkProblem]) -> str:
-    """The command that replaces the user's outdated network, on which a restart would not help."""
-    for problem in problems:
-        if (problem["Name"], problem["Network"]) == (user["Name"], user["Network"]) and user["Container"]:
-            return format_update(problem)
-    return ""
-
-
-def format_replacement(user: AddressUser, problems: Iterable[NetworkProblem]) -> str:
-    """The command that gives a user another address, or shows how to; it runs on that user's host."""
-    if command := find_network_fix(user, problems):
-        return command
-    return f"docker restart {quote_word(user['Container'])}" if user["IsAutomatic"] else ASK_DOCTOR
-
-
-def describe_duplicate_with_fix(duplicate: DuplicateAddress, problems: Sequence[NetworkProblem]) -> str:
-    fixes = (
-        f"On {user['NickName']}, run: {format_replacement(user, problems)}"
-        for user in list_yielding(duplicate)
-    )
+def describe_duplicate_with_fix(duplicate: DuplicateAddress) -> str:
+    """Only the container's own host knows how the address was assigned, and thus how to replace it."""
+    fixes = (f"On {user['NickName']}, run: {ASK_DOCTOR}" for user in list_yielding(duplicate))
     return f"{describe_duplicate(duplicate)}. {' '.join(fixes)}"
 
 
@@ -89,8 +68,8 @@ def describe_overlap(overlap: NetworkOverlap) -> str:
 def advise_on_overlap(overlap: NetworkOverlap) -> str:
     name = overlap["Network"]
     return (
-        f"Stop the containers of {name} on all hosts, run 'weave network rm {name}', and create it again"
-        " with the same options but another subnet"
+        f"Stop the containers of {name} on all hosts, {STOP_EFFECT}. Then run 'weave network rm {name}',"
+        " and create it again with the same options but another subnet"
     )
 
 

@@ -7,6 +7,9 @@ from typing import Final, TypedDict
 from weave_cli.base.escaping import escape_line
 from weave_cli.router_api.network_copies import CopyState
 
+#: The router cannot tell how to restart a container safely. Doctor on its host asks Docker.
+ASK_DOCTOR: Final = "weave doctor"
+
 
 class HostExposure(TypedDict):
     addresses: list[str]
@@ -84,54 +87,53 @@ def describe_problem(problem: NetworkProblem) -> str:
 
 
 def describe_with_fix(problem: NetworkProblem) -> str:
-    if choice := describe_choice(problem):
-        return f"{describe_problem(problem)}. {choice}"
     command = format_update(problem)
+    if choice := describe_choice(problem, command):
+        return f"{describe_problem(problem)}. {choice}"
     fix = f". On {problem['NickName']}, run: {command}" if command else ""
     return describe_problem(problem) + fix
 
 
 def format_fix(problem: NetworkProblem) -> str:
     """The line to paste on the affected host; empty if there is none."""
-    if choice := describe_choice(problem):
+    command = format_update(problem)
+    if choice := describe_choice(problem, command):
         return f"# {choice}"
-    return format_update(problem)
+    return command
 
 
 def format_update(problem: NetworkProblem) -> str:
-    """The command that makes the host's copy of the network follow the definition; empty if there is none."""
+    """The command that updates the host's copy of the network, or shows how to; empty if there is none."""
+    change = format_change(problem)
+    if problem["Containers"] and (change or problem["State"] == CopyState.ORPHANED):
+        return ASK_DOCTOR
+    return change
+
+
+def format_change(problem: NetworkProblem) -> str:
+    """The command that updates the host's copy once its containers have left; empty if there is none."""
     network = problem["Network"]
-    containers = " ".join(problem["Containers"])
     match problem["State"]:
-        case CopyState.CONFLICT | CopyState.BLOCKED:
-            return _while_stopped(containers, f"weave network wait {network}")
-        case CopyState.ORPHANED:
-            return f"docker stop {containers}"
+        case CopyState.CONFLICT | CopyState.BLOCKED | CopyState.WAITING:
+            return f"weave network wait {network}"
+        case CopyState.NAME_TAKEN:
+            return f"docker network rm {network} && weave network wait {network}"
     return ""
 
 
-def describe_choice(problem: NetworkProblem) -> str:
-    """The advice if the remedy opens containers to other hosts, and so may be unwanted; otherwise empty."""
-    network = problem["Network"]
+def describe_choice(problem: NetworkProblem, command: str) -> str:
+    """The advice if the command opens containers to other hosts, and so may be unwanted; otherwise empty."""
     host = escape_line(problem["NickName"])  # a line break would end the comment
-    containers = " ".join(problem["Containers"])
-    wait = f"weave network wait {network}"
     match problem["State"]:
         case CopyState.NAME_TAKEN:
             return (
                 "To keep both, create the shared network under another name. Replacing the local one deletes"
                 f" its settings, and lets other hosts reach its containers. For that, run on {host}:"
-                f" {_while_stopped(containers, f'docker network rm {network} && {wait}')}"
+                f" {command}"
             )
         case CopyState.WAITING:
             return (
                 "If you did not intend this network or change, undo it. Accepting it lets other hosts reach"
-                f" every container that joins {network}. For that, run on {host}:"
-                f" {_while_stopped(containers, wait)}"
+                f" every container that joins {problem['Network']}. For that, run on {host}: {command}"
             )
     return ""
-
-
-def _while_stopped(containers: str, command: str) -> str:
-    # They are started again even if the command fails.
-    return f"docker stop {containers} && {command}; docker start {containers}" if containers else command

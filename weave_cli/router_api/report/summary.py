@@ -69,8 +69,7 @@ def list_local_problems(report: Report) -> Iterator[str]:
 def list_duplicate_problems(report: Report) -> list[str]:
     """The first few duplicate addresses, each with its fix."""
     duplicates = report.get("DuplicateAddresses", [])
-    problems = report.get("NetworkProblems", [])
-    texts = [describe_duplicate_with_fix(duplicate, problems) for duplicate in duplicates[:_MAX_DUPLICATES]]
+    texts = [describe_duplicate_with_fix(duplicate) for duplicate in duplicates[:_MAX_DUPLICATES]]
     rest = len(duplicates) - _MAX_DUPLICATES
     return [*texts, f"more duplicate addresses: {rest}; see 'weave doctor'"] if rest > 0 else texts
 

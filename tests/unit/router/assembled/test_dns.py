@@ -207,7 +207,8 @@ async def test_doctor_names_the_container_that_a_removed_service_hides(mesh):
         services = [{"Project": name, "Service": "db", "Networks": ["name:weave"]} for name in projects]
         await home.call("PUT", "/compose-services", services=json.dumps(services))
         await settle()
-        return "".join(f"{each.message} {each.fix}" for each in find_removed_services(server.report()))
+        findings = find_removed_services(server.report(), "docker restart {}".format)
+        return "".join(f"{each.message} {each.fix}" for each in findings)
 
     server, home = await mesh.launch(2)
     await server.run_container("app", Project="staging", Service="app")

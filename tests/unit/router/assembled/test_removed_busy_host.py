@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from tests.unit.router.assembled.hosts import ApiError, eventually
+from weave_cli.router_api.report.address_conflicts import list_yielding
 from weave_cli.router_api.report.summary import list_duplicate_problems, list_local_problems
 
 
@@ -50,7 +51,7 @@ async def test_heir_that_uses_them_must_rejoin_and_the_duplicate_is_reported(mes
 
     assert await heir.call("POST", "/rejoin") == "accepted"
     await eventually(lambda: all(list_duplicate_problems(host.report()) for host in hosts), 120)
-    assert "docker restart new" in list_duplicate_problems(heir.report())[0]
+    assert [user["Container"] for user in list_yielding(heir.report()["DuplicateAddresses"][0])] == ["new"]
     await heir.remove_container("new")
     assert await heir.run_container("new") != address
     await eventually(lambda: not any(list_duplicate_problems(host.report()) for host in hosts))

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from tests.fakes.docker_engine import FakeEngine
 from tests.unit.router.networks.updates import US, A
-from weave_cli.base.names import format_peer_name
 from weave_cli.cli.doctor.checks.duplicates import explain_duplicate
 from weave_cli.net.addresses import parse_address, parse_any_address, parse_cidr
 from weave_cli.net.network_definition import Definition
@@ -67,7 +67,7 @@ def host():
 
 
 @pytest.mark.parametrize(
-    ("owner", "fix"), [(A, "host1, run: docker restart db"), (US, "host2, run: docker restart web")]
+    ("owner", "fix"), [(A, "host1, run: weave doctor"), (US, "host2, run: weave doctor")]
 )
 def test_the_container_on_the_host_that_owns_the_address_keeps_it(host, owner, fix):
     host.owners[parse_address("10.32.8.1")] = owner
@@ -82,15 +82,19 @@ def test_the_container_on_the_host_that_owns_the_address_keeps_it(host, owner, f
 def test_no_restart_is_advised_where_it_would_not_replace_the_address(host, fields):
     host.put(US, "db", **fields)
     host.put(A, "web")
-    assert host.problems()[0].endswith("On host1, run: weave doctor")
+    (duplicate,) = host.report()["DuplicateAddresses"]
+    assert (
+        explain_duplicate(FakeEngine().client, duplicate, [], None).fix
+        == "# give container db another address"
+    )
 
 
 def test_an_outdated_network_is_replaced_instead(host):
     host.put(US, "db")
     host.put(A, "web")
-    problem = {"Name": format_peer_name(US), "Network": "shop", "State": "blocked", "Containers": ["db"]}
+    problem = {"IsLocal": True, "Network": "shop", "State": "blocked", "Containers": ["db"]}
     (duplicate,) = host.report()["DuplicateAddresses"]
-    assert explain_duplicate(duplicate, [problem], None).fix.startswith(
+    assert explain_duplicate(FakeEngine().client, duplicate, [problem], None).fix.startswith(
         "docker stop db && weave network wait"
     )
 
@@ -100,8 +104,8 @@ def test_a_name_from_another_host_stays_text(host):
     host.put(US, "db")
     host.put(A, "a;\nreboot")
     (duplicate,) = host.report()["DuplicateAddresses"]
-    assert "\n" not in host.problems()[0] and "docker restart 'a;" in host.problems()[0]
-    fix = explain_duplicate(duplicate, [], None).fix
+    assert "\n" not in host.problems()[0] and "container a;" in host.problems()[0]
+    fix = explain_duplicate(FakeEngine().client, duplicate, [], None).fix
     assert fix.startswith("# on host2: ") and "\n" not in fix
 
 
@@ -130,7 +134,7 @@ def test_an_exposed_host_counts_unless_it_chose_an_address_outside_the_range(hos
     assert not host.problems()
     host.exposures[A]["shop"] = {"addresses": [f"{IP}/24"], "allowFrom": []}
     host.put(US, "db")
-    assert host.problems()[0].endswith("On host1, run: docker restart db")
+    assert host.problems()[0].endswith("On host1, run: weave doctor")
 
 
 def test_a_record_that_outlived_its_address_is_not_a_duplicate(host, monkeypatch):

@@ -12,12 +12,12 @@ from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.reporter import FakeReporter
 from tests.fakes.router_http import CannedRouterApi, serving
 from weave_cli.attach import address_use
+from weave_cli.attach.address_fixes import advise_on_replacement
 from weave_cli.cli.doctor.checks.containers import check_addresses
 from weave_cli.cli.doctor.findings import Verdict
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.network_definition import Definition
 from weave_cli.router_api.allocation_pause import is_allocation_paused, pause_allocation
-from weave_cli.router_api.report.address_fixes import advise_on_replacement
 from weave_cli.router_api.report.address_use import AddressSource, UsedAddress, find_shared, find_unrecorded
 from weave_cli.router_api.report.ipam import Ipam
 from weave_cli.router_api.shared_networks import NetworkEntry, encode_entries
@@ -105,28 +105,35 @@ def test_two_containers_of_one_host_with_the_same_address_are_found() -> None:
     ],
 )
 def test_doctor_shows_how_to_replace_an_address(use: UsedAddress, command: str) -> None:
-    (finding,) = check_addresses([use], list(find_unrecorded([use], {}, _DIVIDED, _US, outside={})))
+    (finding,) = check_addresses(
+        FakeEngine().client, [use], list(find_unrecorded([use], {}, _DIVIDED, _US, outside={}))
+    )
     assert (finding.verdict, finding.fix) == (Verdict.FAILURE, command)
     assert "10.32.0.5, which belongs to host1" in finding.message
 
 
 def test_replacement_stays_in_the_subnet() -> None:
     use = used("10.32.0.5/30", assigned_by=AddressSource.ATTACH)
-    assert advise_on_replacement(use, _DIVIDED, ()).endswith("weave attach net:10.32.0.4/30 web")
+    assert advise_on_replacement(FakeEngine().client, use, _DIVIDED, ()).endswith(
+        "weave attach net:10.32.0.4/30 web"
+    )
 
 
 def test_outdated_network_is_replaced_before_a_container_starts_again() -> None:
     problem = {"Network": "shop", "IsLocal": True, "State": "blocked", "Containers": ["db", "web"]}
     use = used("10.32.0.5/24", network="shop")
     fix = "docker stop db web && weave network wait shop; docker start db web"
-    assert advise_on_replacement(use, _DIVIDED, [problem]) == fix
-    assert advise_on_replacement(use, _DIVIDED, [{**problem, "IsLocal": False}]) == "docker restart web"
+    assert advise_on_replacement(FakeEngine().client, use, _DIVIDED, [problem]) == fix
+    assert (
+        advise_on_replacement(FakeEngine().client, use, _DIVIDED, [{**problem, "IsLocal": False}])
+        == "docker restart web"
+    )
 
 
 def test_doctor_accepts_recorded_addresses() -> None:
-    (finding,) = check_addresses([used("10.32.0.50/24")], ())
+    (finding,) = check_addresses(FakeEngine().client, [used("10.32.0.50/24")], ())
     assert finding.verdict == Verdict.OK
-    assert not list(check_addresses((), ()))
+    assert not list(check_addresses(FakeEngine().client, (), ()))
 
 
 def test_allocation_is_paused_while_the_lock_is_held(tmp_path: Path) -> None:

@@ -58,7 +58,8 @@ def check_mesh(context: CheckContext) -> Iterator[Finding]:
         if shortcut := context.report["Router"].get("Shortcut"):
             yield from check_shortcut(shortcut)
         if context.client is not None:
-            yield from map(explain_smaller, find_smaller_mtus(context.client))
+            for smaller in find_smaller_mtus(context.client):
+                yield explain_smaller(context.client, smaller)
 
 
 def check_connections(

@@ -8,6 +8,11 @@ from itertools import chain, combinations
 from pathlib import Path
 from typing import Final
 
+from weave_cli.attach.address_fixes import (
+    advise_on_registration,
+    advise_on_replacement,
+    format_container_restart,
+)
 from weave_cli.attach.address_use import list_unrecorded, list_used, sort_owners_first
 from weave_cli.base.docker_service import find_docker_service
 from weave_cli.base.escaping import quote_word
@@ -28,16 +33,12 @@ from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import RunningContainer, read_endpoints
 from weave_cli.engine.lookup import inspect_network
 from weave_cli.engine.network_references import is_created_on
+from weave_cli.engine.restart_advice import advise_on_restart
 from weave_cli.host.devices.guest_mtu import LargerMtu, find_larger_mtus, has_ipv6_address
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.host.netlink.netns import read_interfaces
 from weave_cli.net.addresses import Cidr, format_address, parse_cidr
 from weave_cli.net.ipv6 import MIN_IPV6_MTU
-from weave_cli.router_api.report.address_fixes import (
-    advise_on_registration,
-    advise_on_replacement,
-    format_container_restart,
-)
 from weave_cli.router_api.report.address_use import UnrecordedAddress, UsedAddress, find_shared
 from weave_cli.router_api.report.ipam import Ipam
 from weave_cli.router_api.report.networks import NetworkProblem
@@ -51,7 +52,7 @@ def check_containers(context: CheckContext) -> Iterator[Finding]:
     client = context.docker
     running = lookup.list_running(client)
     with_network = [container for container in running if container.has_own_network]
-    yield from check_mtus(with_network)
+    yield from check_mtus(client, with_network)
     yield from check_interfaces(with_network)
     problems = context.report.get("NetworkProblems", ()) if context.report else ()
     unrecorded: Sequence[UnrecordedAddress] = ()
@@ -60,7 +61,7 @@ def check_containers(context: CheckContext) -> Iterator[Finding]:
         used = list_used(client)
         api = RouterClient(context.settings.http_address)
         unrecorded = list_unrecorded(client, api, used)
-        yield from check_addresses(sort_owners_first(api, used), unrecorded, context.ipam, problems)
+        yield from check_addresses(client, sort_owners_first(api, used), unrecorded, context.ipam, problems)
     explained = {entry.used.container for entry in unrecorded}
     yield from _check_endpoints(
         client, [container for container in with_network if container.name not in explained], problems
@@ -78,14 +79,14 @@ def check_containers(context: CheckContext) -> Iterator[Finding]:
     yield from check_proxied(lookup.list_proxied(client), waiting, proxy_is_ready=find_proxy() is not None)
 
 
-def check_mtus(containers: Sequence[RunningContainer]) -> Iterator[Finding]:
+def check_mtus(client: Docker, containers: Sequence[RunningContainer]) -> Iterator[Finding]:
     """Check all interfaces on the bridge, including those of Docker with `--bridge=weave`, LXC or podman."""
     for larger in find_larger_mtus():
         names = (container.name for container in containers if larger.is_of(container.pid))
-        yield _explain_mtu(next(names, None), larger)
+        yield _explain_mtu(client, next(names, None), larger)
 
 
-def _explain_mtu(container: str | None, larger: LargerMtu) -> Finding:
+def _explain_mtu(client: Docker, container: str | None, larger: LargerMtu) -> Finding:
     if larger.bridge_mtu < MIN_IPV6_MTU and has_ipv6_address(larger):
         fix = f"WEAVE_MTU={MIN_IPV6_MTU} weave relaunch  # on all hosts; with less, it cannot start again"
     elif container is None and larger.port.startswith(_VETH_PREFIX):
@@ -97,8 +98,8 @@ def _explain_mtu(container: str | None, larger: LargerMtu) -> Finding:
             f" ip link set {larger.interface} mtu {larger.bridge_mtu}"
             f" && ip link set {larger.port} mtu {larger.bridge_mtu}"
         )
-    elif larger.port.startswith(_VETH_PREFIX):
-        fix = f"docker restart {container}"
+    elif container and larger.port.startswith(_VETH_PREFIX):
+        fix = advise_on_restart(client, [container])
     else:
         fix = (
             "weave relaunch --recreate proxy  # the proxy lowers it. Or, for Docker's own network, add"
@@ -138,6 +139,7 @@ def check_interfaces(containers: Sequence[RunningContainer]) -> Iterable[Finding
 
 
 def check_addresses(
+    client: Docker,
     used: Sequence[UsedAddress],
     unrecorded: Sequence[UnrecordedAddress],
     ipam: Ipam | None = None,
@@ -150,7 +152,7 @@ def check_addresses(
             code,
             f"{address.user} and {other.user} have the same address {address.ip}",
             why="connections may reach either of them",
-            fix=advise_on_replacement(other, ipam, problems),
+            fix=advise_on_replacement(client, other, ipam, problems),
         )
     for entry in unrecorded:
         address = entry.used
@@ -159,14 +161,14 @@ def check_addresses(
                 code,
                 f"the router does not know that {address.user} has the address {address.ip}",
                 why="it may allocate the address to another container",
-                fix=advise_on_registration(address, problems),
+                fix=advise_on_registration(client, address, problems),
             )
         else:
             yield failure(
                 code,
                 f"{address.user} has the address {address.ip}, which belongs to {entry.holder}",
                 why="a container on that host may have the same address, and connections may reach either",
-                fix=advise_on_replacement(address, ipam, problems),
+                fix=advise_on_replacement(client, address, ipam, problems),
             )
     if used and not shared and not unrecorded:
         yield ok(code, f"{format_count(len(used), 'address')} in use, all recorded by the router")
@@ -195,7 +197,7 @@ def _check_endpoints(
                         f"container {container.name} has lost its interface"
                         f" on network {endpoint.network_name}",
                         why=f"it is unreachable at {endpoint.address}",
-                        fix=format_container_restart(container.name, endpoint.network_name, problems),
+                        fix=format_container_restart(client, container.name, endpoint.network_name, problems),
                     )
 
 
@@ -213,6 +215,8 @@ def _check_networks(client: Docker) -> Iterator[Finding]:
     ]
     # The list omits networks that the container failed to connect to.
     for details in lookup.inspect_rows(client, rows).details:
+        if details["HostConfig"].get("AutoRemove"):
+            continue  # the fix needs a stop, after which there is nothing left to start
         configured = [
             networks[entry["NetworkID"]]
             for entry in details["NetworkSettings"]["Networks"].values()
@@ -225,12 +229,12 @@ def _check_networks(client: Docker) -> Iterator[Finding]:
             connected = {net.name for net in configured if is_created_on(details, net.name)}
         subnets = {net.name: parse_cidr(net.subnet) for net in configured}
         yield from check_overlaps(
-            details["Name"].removeprefix("/"), subnets, connected, is_running=is_running
+            client, details["Name"].removeprefix("/"), subnets, connected, is_running=is_running
         )
 
 
 def check_overlaps(
-    container: str, subnets: Mapping[str, Cidr], connected: Set[str], *, is_running: bool
+    client: Docker, container: str, subnets: Mapping[str, Cidr], connected: Set[str], *, is_running: bool
 ) -> Iterator[Finding]:
     """Warn if a container is configured for networks whose subnets overlap.
 
@@ -240,13 +244,15 @@ def check_overlaps(
     names = sorted(subnets, key=lambda name: (name not in connected, subnets[name].prefix_len))
     for kept, surplus in combinations(names, 2):
         if subnets[kept].network.overlaps(subnets[surplus].network):
-            disconnect = f"docker network disconnect {surplus} {container}; docker start {container}"
+            disconnect = f"docker network disconnect {surplus} {container}"
             yield warning(
                 "containers.overlap",
                 f"container {container} is configured for networks {kept} ({subnets[kept]}) and {surplus}"
                 f" ({subnets[surplus]}), whose subnets overlap",
                 why="Docker will fail to start it again: 'conflicts with existing route'",
-                fix=f"docker stop {container}; {disconnect}" if is_running else disconnect,
+                fix=advise_on_restart(client, [container], change=disconnect)
+                if is_running
+                else f"{disconnect}; docker start {container}",
             )
 
 

@@ -12,6 +12,7 @@ from weave_cli.base.names import BRIDGE, HOST_LINK_PREFIX, host_link
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, warning
 from weave_cli.engine import lookup
+from weave_cli.engine.restart_advice import advise_on_restart
 from weave_cli.host.devices.wanted_filters import DeviceFilters, FilterInputs, Purpose, list_missing_filters
 from weave_cli.host.devices.wanted_ports import FLAG_NAMES, WantedPorts
 from weave_cli.host.netlink.links import list_links
@@ -37,7 +38,7 @@ def check_devices(context: CheckContext) -> Iterator[Finding]:
     containers = _map_containers(context) if missing or detached else {}
     for entry in missing:
         if entry.purpose is not Purpose.LINK_LOCAL:
-            yield explain_missing_filters(entry, containers.get(entry.device.name))
+            yield explain_missing_filters(context, entry, containers.get(entry.device.name))
     if optional := [entry.device.name for entry in missing if entry.purpose is Purpose.LINK_LOCAL]:
         yield note(
             "devices.link-local",
@@ -46,7 +47,7 @@ def check_devices(context: CheckContext) -> Iterator[Finding]:
             fix="# they need the kernel modules sch_ingress and cls_bpf, and the device's qdisc clsact",
         )
     for port in detached:
-        yield explain_detached_port(port.name, containers.get(port.name))
+        yield explain_detached_port(context, port.name, containers.get(port.name))
     yield from _check_flags()
 
 
@@ -57,7 +58,7 @@ def read_missing_filters(context: CheckContext) -> Sequence[DeviceFilters]:
     return [entry for entry in missing if entry.device.is_up]
 
 
-def explain_missing_filters(missing: DeviceFilters, container: str | None) -> Finding:
+def explain_missing_filters(context: CheckContext, missing: DeviceFilters, container: str | None) -> Finding:
     device = missing.device.name
     if missing.foreign_qdisc:
         fix = (
@@ -65,7 +66,7 @@ def explain_missing_filters(missing: DeviceFilters, container: str | None) -> Fi
             " to that; the router then restores those of weave"
         )
     elif missing.purpose is Purpose.ISOLATE_CONTAINERS and None in missing.filters.values():
-        fix = _advise_restart(device, container)
+        fix = _advise_restart(context, device, container)
     else:
         fix = _RELAUNCH
     owner = f", the port of container {container}" if container else ""
@@ -77,10 +78,10 @@ def explain_missing_filters(missing: DeviceFilters, container: str | None) -> Fi
     )
 
 
-def explain_detached_port(port: str, container: str | None) -> Finding:
+def explain_detached_port(context: CheckContext, port: str, container: str | None) -> Finding:
     if port.startswith(host_link("")):
         # An isolated network's bridge is removed a minute after its last port has left.
-        fix = _advise_restart(port, container)
+        fix = _advise_restart(context, port, container)
     else:
         # A restart would remove the interface that `weave attach` added.
         fix = f"ip link set {port} master {BRIDGE}"
@@ -97,8 +98,10 @@ def explain_detached_port(port: str, container: str | None) -> Finding:
     )
 
 
-def _advise_restart(port: str, container: str | None) -> str:
-    return f"docker restart {container}" if container else f"# restart the container that has the port {port}"
+def _advise_restart(context: CheckContext, port: str, container: str | None) -> str:
+    if container:
+        return advise_on_restart(context.docker, [container])
+    return f"# restart the container that has the port {port}"
 
 
 def _map_containers(context: CheckContext) -> dict[str, str]:

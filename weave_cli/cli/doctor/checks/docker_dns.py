@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
@@ -11,7 +10,9 @@ from weave_cli.base.docker_service import find_docker_service
 from weave_cli.base.host_port import WILDCARDS
 from weave_cli.base.settings import is_older
 from weave_cli.cli.doctor.findings import Finding, failure, note, warning
+from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import Facts
+from weave_cli.engine.restart_advice import advise_on_restart
 
 _MAX_LISTED: Final = 5
 _EMBEDDED_SERVER: Final = "127.0.0.11"
@@ -61,7 +62,12 @@ def check_reload(version: str, resolv_confs: Mapping[str, str]) -> Iterator[Find
 
 
 def check_inherited_server(
-    resolv_confs: Mapping[str, str], on_shared_networks: Collection[str], address: str, *, is_default: bool
+    client: Docker,
+    resolv_confs: Mapping[str, str],
+    on_shared_networks: Collection[str],
+    address: str,
+    *,
+    is_default: bool,
 ) -> Iterator[Finding]:
     """Find containers that have weaveDNS only from the host's resolv.conf. The files are by container.
 
@@ -71,7 +77,7 @@ def check_inherited_server(
     marked = re.compile(rf"^# ExtServers: .*host\({re.escape(address)}\)", re.MULTILINE)
     if not (names := sorted(name for name, text in resolv_confs.items() if marked.search(text))):
         return
-    fix = f"docker restart {shlex.join(names)}"
+    fix = advise_on_restart(client, names)
     if not is_default:
         # Not in the same command: Docker is back a few seconds before the plugin.
         fix = f"weave dns-default enable && {find_docker_service().restart}  # once weave is back: {fix}"

@@ -6,25 +6,20 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence, Set
 from contextlib import suppress
 
+from weave_cli.attach.address_fixes import advise_on_replacement, advise_on_update, find_outdated
 from weave_cli.base.errors import RouterError
 from weave_cli.base.names import HOST_LINK_PREFIX, host_link
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, as_comment, failure, note, warning
 from weave_cli.engine import lookup
+from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import read_endpoints
+from weave_cli.engine.restart_advice import advise_on_restart
 from weave_cli.host.devices.bridge_addresses import list_bridge_addresses, list_bridge_macs
 from weave_cli.net.addresses import format_address, is_address6, parse_any_address, parse_cidr
 from weave_cli.net.networks import list_uncoordinated_subnets
 from weave_cli.router_api import endpoints
-from weave_cli.router_api.report.address_conflicts import (
-    ASK_DOCTOR,
-    DuplicateAddress,
-    describe_duplicate,
-    find_network_fix,
-    format_replacement,
-    list_yielding,
-)
-from weave_cli.router_api.report.address_fixes import advise_on_replacement
+from weave_cli.router_api.report.address_conflicts import DuplicateAddress, describe_duplicate, list_yielding
 from weave_cli.router_api.report.address_use import AddressSource, UsedAddress
 from weave_cli.router_api.report.duplicate_addresses import (
     IN_USE,
@@ -35,7 +30,7 @@ from weave_cli.router_api.report.duplicate_addresses import (
     read_users,
 )
 from weave_cli.router_api.report.ipam import Ipam
-from weave_cli.router_api.report.networks import NetworkProblem
+from weave_cli.router_api.report.networks import ASK_DOCTOR, NetworkProblem
 from weave_cli.router_api.sync import RouterClient
 
 
@@ -56,7 +51,11 @@ def check_duplicates(
             if address not in explained and (duplicate["IsAllocated"] or not is_local):
                 explained.add(address)
                 yield explain_duplicate(
-                    duplicate, report.get("NetworkProblems", []), by_address.get(address), context.ipam
+                    context.docker,
+                    duplicate,
+                    report.get("NetworkProblems", []),
+                    by_address.get(address),
+                    context.ipam,
                 )
     has_peers = any(peer.responds for peer in context.peers)
     if has_peers:
@@ -65,6 +64,7 @@ def check_duplicates(
 
 
 def explain_duplicate(
+    client: Docker,
     duplicate: DuplicateAddress,
     problems: Sequence[NetworkProblem],
     local: UsedAddress | None,
@@ -74,12 +74,14 @@ def explain_duplicate(
     yielding = list_yielding(duplicate)
     own = next((user for user in yielding if user["IsLocal"]), None)
     if own is None:
-        commands = (f"on {user['NickName']}: {format_replacement(user, problems)}" for user in yielding)
+        commands = (f"on {user['NickName']}: {ASK_DOCTOR}" for user in yielding)
         fix = as_comment("; ".join(commands))
-    elif command := find_network_fix(own, problems):
-        fix = command
+    elif own["Container"] and (problem := find_outdated(own["Network"], problems)):
+        fix = advise_on_update(client, problem)
     elif local is not None:
-        fix = advise_on_replacement(local, ipam, problems)
+        fix = advise_on_replacement(client, local, ipam, problems)
+    elif own["IsAutomatic"]:
+        fix = advise_on_restart(client, [own["Container"]], networks=[own["Network"]])
     elif own["Container"]:
         fix = as_comment(f"give container {own['Container']} another address")
     else:

@@ -110,7 +110,7 @@ def _check_ipv6(client: Docker) -> Iterator[Finding]:
         "gateway.ipv6",
         f"{DOCKER_GATEWAY_BRIDGE} has no IPv6" + (f": {reasons}" if reasons else ""),
         why=NO_IPV6_CONSEQUENCE,
-        fix=describe_fix(obstacles),
+        fix=describe_fix(client, obstacles),
     )
 
 

@@ -10,6 +10,7 @@ from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, note
 from weave_cli.engine.client import Docker
 from weave_cli.engine.lookup import list_container_rows
+from weave_cli.engine.restart_advice import advise_on_restart
 from weave_cli.router_api.compose_services import is_in_project
 from weave_cli.router_api.container_records import ContainerRecord, parse_record
 from weave_cli.router_api.discovery import PROJECT_LABEL, SERVICE_LABEL
@@ -27,10 +28,12 @@ def check_leftover_services(context: CheckContext) -> Iterator[Finding]:
         yield from find_leftover_services(
             context.report, lambda service: _list_stopped(context.docker, service), limited
         )
-        yield from find_removed_services(context.report)
+        yield from find_removed_services(
+            context.report, lambda name: advise_on_restart(context.docker, [name])
+        )
 
 
-def find_removed_services(report: Report) -> Iterator[Finding]:
+def find_removed_services(report: Report, format_restart: Callable[[str], str]) -> Iterator[Finding]:
     """Note each container that weaveDNS hides from a client whose own service of that name was removed."""
     dns = report.get("DNS")
     # With `--only-networks`, a restart would not help: other hosts' short names never resolve.
@@ -45,7 +48,7 @@ def find_removed_services(report: Report) -> Iterator[Finding]:
             why=f"its own service {service} was removed while it ran, and {container} may be unrelated",
             fix=(
                 f"# Start its own {service} again."
-                f" Only if it is meant to use {container}: docker restart {shlex.quote(client)}"
+                f" Only if it is meant to use {container}: {format_restart(client)}"
             ),
         )
 
@@ -75,7 +78,7 @@ def find_leftover_services(
             fix = f"# Start that host. If it is gone for good: weave rmpeer {origin}"
         elif origin == report["Router"]["Name"] and (names := list_stopped(service)):
             place = f"is stopped ({', '.join(names)}) and"
-            fix = f"# Start it. If it is a leftover: docker rm {shlex.join(names)}"
+            fix = f"# Start it. If it is a leftover, delete it with its files: docker rm {shlex.join(names)}"
         else:
             place = f"is stopped on {host} and"
             fix = f"# Start it. If it is a leftover, remove it: 'weave doctor' on {host} says how."

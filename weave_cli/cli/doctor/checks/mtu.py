@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Container, Iterator
 
 from weave_cli.attach.smaller_mtus import SmallerMtu
-from weave_cli.base.escaping import quote_argument
 from weave_cli.cli.doctor.findings import Finding, note, ok, warning
+from weave_cli.engine.client import Docker
+from weave_cli.engine.restart_advice import advise_on_restart
 from weave_cli.net.ipv6 import MIN_IPV6_MTU
 from weave_cli.router_api.report.mtu import (
     ADJUST_CONTAINERS,
@@ -86,13 +87,13 @@ def _advise(mtu: MtuReport, peer: PeerMtu) -> str:
     return f"# on {peer['NickName']}: upgrade weave, or run: WEAVE_MTU={mtu['Value']} weave relaunch"
 
 
-def explain_smaller(smaller: SmallerMtu) -> Finding:
+def explain_smaller(client: Docker, smaller: SmallerMtu) -> Finding:
     if smaller.container is None:
         name = f"on port {smaller.port.name}"
         fix = "# detach it and attach it again, or launch the proxy, which raises the MTU"
     else:
         name = smaller.container
-        fix = f"docker restart {quote_argument(name)}"
+        fix = advise_on_restart(client, [name])
     return warning(
         "containers.small-mtu",
         f"container {name} has an MTU of {smaller.port.mtu}, but new containers get {smaller.wanted}",

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Final
@@ -14,6 +13,7 @@ from weave_cli.deploy import flags
 from weave_cli.engine.facts import RunningContainer
 from weave_cli.engine.lan_networks import map_multicast_lan_members
 from weave_cli.engine.lookup import list_network_rows
+from weave_cli.engine.restart_advice import advise_on_restart
 from weave_cli.host.netlink.routes import read_multicast_prefixes, uses_reserved_addresses
 from weave_cli.net.network_config import parse_config
 
@@ -40,7 +40,7 @@ def check_multicast(context: CheckContext, containers: Sequence[RunningContainer
             "containers.multicast",
             f"multicast and broadcasts go to a weave network instead of the LAN in {', '.join(diverted)}",
             why="the plugin did not know of the LAN when it added the route; device discovery fails",
-            fix=f"docker restart {shlex.join(diverted)}",
+            fix=advise_on_restart(context.docker, diverted),
         )
     if unrouted:
         yield note(
@@ -48,7 +48,7 @@ def check_multicast(context: CheckContext, containers: Sequence[RunningContainer
             f"the weave network's multicast route is missing in {', '.join(unrouted)}",
             why="while Docker starts, the plugin cannot tell them from containers that are also on a LAN;"
             " that matters only for programs that use multicast",
-            fix=f"docker restart {shlex.join(unrouted)}",
+            fix=advise_on_restart(context.docker, unrouted),
         )
 
 

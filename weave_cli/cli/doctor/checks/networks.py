@@ -5,10 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from weave_cli.attach.address_fixes import advise_on_update
 from weave_cli.cli.doctor.findings import Finding, as_comment, failure, note, warning
+from weave_cli.engine.client import Docker
 from weave_cli.router_api.network_copies import CopyState
 from weave_cli.router_api.report.address_conflicts import advise_on_overlap, describe_overlap
-from weave_cli.router_api.report.networks import NetworkProblem, describe_choice, describe_problem, format_fix
+from weave_cli.router_api.report.networks import (
+    NetworkProblem,
+    describe_choice,
+    describe_problem,
+    format_update,
+)
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.report.summary import describe_versions
 
@@ -21,12 +28,12 @@ _CONSEQUENCES: Final[dict[str, str]] = {
 }
 
 
-def check_networks(report: Report | None) -> Iterator[Finding]:
+def check_networks(client: Docker | None, report: Report | None) -> Iterator[Finding]:
     for problem in report.get("NetworkProblems", ()) if report else ():
         state = problem["State"]
         verdict = failure if state == CopyState.BLOCKED else warning
         why = _CONSEQUENCES.get(state, "containers there may be unable to use the network")
-        yield verdict(f"networks.{state}", describe_problem(problem), why=why, fix=_advise(problem))
+        yield verdict(f"networks.{state}", describe_problem(problem), why=why, fix=_advise(client, problem))
     for overlap in report.get("OverlappingNetworks", ()) if report else ():
         yield warning(
             "networks.overlap",
@@ -46,13 +53,14 @@ def check_versions(report: Report | None) -> Iterator[Finding]:
         )
 
 
-def _advise(problem: NetworkProblem) -> str:
+def _advise(client: Docker | None, problem: NetworkProblem) -> str:
     host = problem["NickName"]
-    command = format_fix(problem)
-    if choice := describe_choice(problem):
+    command = format_update(problem)
+    if command and problem["IsLocal"] and client:
+        command = advise_on_update(client, problem)
+    if choice := describe_choice(problem, command):
         return as_comment(choice)  # it names the host
     if command:
-        # Pasted on another host, it could stop containers that have the same names.
         return command if problem["IsLocal"] else as_comment(f"on {host}: {command}")
     if problem["State"] == CopyState.UNSUPPORTED:
         return as_comment(f"upgrade weave on {host}")

@@ -77,7 +77,9 @@ def check_resolvers(context: CheckContext) -> Iterator[Finding]:
     yield from check_clients(clients, address, servers, cache(resolves), name_limit)
     on_weave = {client.name: resolv_confs[client.name] for client in clients if not client.is_internal}
     on_shared = {client.name for client in clients if client.network_servers}
-    yield from docker_dns.check_inherited_server(on_weave, on_shared, address, is_default=address in defaults)
+    yield from docker_dns.check_inherited_server(
+        context.docker, on_weave, on_shared, address, is_default=address in defaults
+    )
     if name_limit:
         return
     users = (client.name for client in clients if address in (client.servers or servers))

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from ipaddress import IPv4Network
 from typing import Final, NamedTuple
 
+from weave_cli.base.docker_service import STOP_EFFECT
 from weave_cli.base.escaping import quote_word
 from weave_cli.base.names import DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE, find_network_id
 from weave_cli.cli.doctor.findings import Finding, note, warning
@@ -102,8 +103,8 @@ def _explain_route(network: NetworkEntry, route: HostRoute, bridges: Mapping[str
         if network.definition.is_internal:  # its own containers do not join that bridge
             why = "containers there cannot start on both it and a weave network that is not internal"
         fix = (
-            f"# {_format_place(host)}stop the containers on {device}, run 'docker network rm {device}'"
-            f" and start them again; or {recreate}"
+            f"# {_format_place(host)}stop the containers on {device}, {STOP_EFFECT};"
+            f" run 'docker network rm {device}' and start them again; or {recreate}"
         )
     elif device == DOCKER_BRIDGE:
         seen = f"Docker's default bridge ({destination}) on {host}"

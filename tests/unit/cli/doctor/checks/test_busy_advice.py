@@ -27,7 +27,7 @@ def test_the_gateway_bridge_is_not_replaced_without_a_busy_container(engine, bus
         "Containers": {engine.get_container("web").id: {}},
     }
     settings = HostSettings({}, uplink_mtu=1400)
-    assert find_advice(engine.client, bridge, settings).fix.startswith("docker stop web sidecar;")
+    assert find_advice(engine.client, bridge, settings).fix.startswith("docker stop web sidecar &&")
     with locked(engine, busy):
         fix = find_advice(engine.client, bridge, settings).fix
     assert fix == f"# run 'weave doctor' when these containers are no longer busy: {busy}"

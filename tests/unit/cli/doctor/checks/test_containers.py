@@ -5,6 +5,7 @@ import os
 import pytest
 from pytest_mock import MockerFixture
 
+from tests.fakes.docker_engine import FakeEngine
 from tests.unit.cli.doctor.checks.support import list_problems, stub
 from weave_cli.cli.doctor.checks import containers
 from weave_cli.cli.doctor.checks.containers import check_overlaps
@@ -40,7 +41,7 @@ def test_container_with_a_larger_mtu_than_its_bridge(
     port = "veth1" if interface == "eth0" else "vethwl1"
     larger = LargerMtu(process=os.getpid(), interface=interface, port=port, mtu=1500, bridge_mtu=1450)
     mocker.patch.object(containers, "find_larger_mtus", return_value=[larger])
-    (finding,) = containers.check_mtus([stub(name="a", pid=os.getpid())])
+    (finding,) = containers.check_mtus(FakeEngine().client, [stub(name="a", pid=os.getpid())])
     assert finding.message == "container a has an MTU of 1500, but its network allows 1450"
     assert remedy in finding.fix
 
@@ -53,17 +54,19 @@ WEAVE, SHOP, RED = (
 
 
 def _list_fixes(*, connected: frozenset[str], is_running: bool) -> list[str]:
-    findings = check_overlaps("web", dict((SHOP, WEAVE, RED)), connected, is_running=is_running)
+    findings = check_overlaps(
+        FakeEngine().client, "web", dict((SHOP, WEAVE, RED)), connected, is_running=is_running
+    )
     return [finding.fix for finding in findings]
 
 
 def test_fix_disconnects_the_network_that_failed_to_connect() -> None:
     start = "docker start web"
     assert _list_fixes(connected=frozenset({"weave", "red"}), is_running=True) == [
-        f"docker stop web; docker network disconnect shop web; {start}"
+        f"docker stop web && docker network disconnect shop web; {start}"
     ]
     assert _list_fixes(connected=frozenset({"shop"}), is_running=True) == [
-        f"docker stop web; docker network disconnect weave web; {start}"
+        f"docker stop web && docker network disconnect weave web; {start}"
     ]
     assert _list_fixes(connected=frozenset(), is_running=False) == [
         f"docker network disconnect shop web; {start}"
@@ -71,5 +74,7 @@ def test_fix_disconnects_the_network_that_failed_to_connect() -> None:
 
 
 def test_subnets_that_do_not_overlap_are_fine() -> None:
-    findings = check_overlaps("web", dict((WEAVE, RED)), {"weave", "red"}, is_running=True)
+    findings = check_overlaps(
+        FakeEngine().client, "web", dict((WEAVE, RED)), {"weave", "red"}, is_running=True
+    )
     assert list(findings) == []

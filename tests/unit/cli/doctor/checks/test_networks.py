@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.mesh_reports import mesh_report
+from weave_cli.attach.address_fixes import format_container_restart
 from weave_cli.cli.doctor.checks.networks import check_networks, check_versions
 from weave_cli.cli.doctor.findings import Verdict
 from weave_cli.cli.status.host_table import draw_hosts
 from weave_cli.router.http.status_page import make_overview
-from weave_cli.router_api.report.address_fixes import format_container_restart
 
 
 def test_mixed_versions_are_a_note() -> None:
@@ -35,11 +36,11 @@ def test_the_fix_for_another_host_does_nothing_when_pasted_here() -> None:
             "Containers": ["db"],
         }
     ]
-    command = "docker stop db && weave network wait shop; docker start db"
-    (finding,) = check_networks(report)
+    command = "weave doctor"
+    (finding,) = check_networks(FakeEngine().client, report)
     assert finding.fix == f"# on far: {command}"
     headline, *lines = draw_hosts(report, width=60)
-    assert "PROBLEMS  1 of 2 hosts" in headline and command in lines
+    assert "PROBLEMS  1 of 2 hosts" in headline and f"run: {command}" in " ".join(" ".join(lines).split())
     assert make_overview(report, [])["networks"][0]["problems"][0]["fix"] == command
 
 
@@ -55,10 +56,10 @@ def test_no_fix_removes_the_operators_local_network() -> None:
         "Containers": ["app"],
     }
     report["NetworkProblems"] = [problem]
-    (finding,) = check_networks(report)
+    (finding,) = check_networks(FakeEngine().client, report)
     assert finding.fix.startswith("# To keep both")
     command = "docker stop app && docker network rm proxy && weave network wait proxy; docker start app"
     assert finding.fix.endswith(f"run on here: {command}")
-    assert make_overview(report, [])["networks"][0]["problems"][0]["fix"] == finding.fix
-    assert command in draw_hosts(report, width=60)
-    assert format_container_restart("app", "proxy", [problem]) == "docker restart app"
+    without_docker = make_overview(report, [])["networks"][0]["problems"][0]["fix"]
+    assert without_docker == finding.fix.replace(command, "weave doctor")
+    assert format_container_restart(FakeEngine().client, "app", "proxy", [problem]) == "docker restart app"
