@@ -17,6 +17,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Final
 
+from weave_cli.base.docker_service import STOP_EFFECT
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError, describe_error
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
@@ -97,7 +98,7 @@ def ensure_isolation() -> bool:
     except OSError as error:
         raise HostError(
             f"cannot isolate the containers on {DOCKER_GATEWAY_BRIDGE}: {describe_error(error)}",
-            hint=f"Stop its containers, and run 'docker network rm {DOCKER_GATEWAY_BRIDGE}'."
+            hint=f"Stop its containers, {STOP_EFFECT}, and run 'docker network rm {DOCKER_GATEWAY_BRIDGE}'."
             " Docker then isolates them.",
             code=Code.FIREWALL,
         ) from error
