@@ -142,7 +142,7 @@ def test_attach_proxy_and_expose_give_and_take_ipv6_with_ipv4(two_hosts: TwoHost
     for name in ("attached", "proxied"):
         assert address6(host1, name).startswith("fd00:1::")
         wait_for_ping(host2, "bar", f"-6 {name}")
-    shown = host1.run("eval $(weave env); docker inspect -f '{{json .NetworkSettings}}' proxied")
+    shown = host1.run("eval $(weave env); docker inspect -f '{{.NetworkSettings.GlobalIPv6Address}}' proxied")
     assert address6(host1, "proxied") in shown and address6(host1, "proxied") in host1.run(
         "docker exec proxied cat /etc/hosts"
     )
