@@ -11,7 +11,7 @@ from tests.kernel.namespaces import Host, Underlay, call_in
 from tests.lab.firewalls import find_nft
 from weave_cli.host.firewall import iptables
 from weave_cli.host.firewall.facts import Exposure, FirewallFacts
-from weave_cli.host.firewall.iptables import NFT
+from weave_cli.host.firewall.iptables import LEGACY, NFT
 from weave_cli.net.addresses import parse_any_cidr
 
 _EXPOSED = FirewallFacts(
@@ -103,3 +103,22 @@ def test_only_the_chain_with_such_a_rule_is_unknown(host: Host) -> None:
     ]
     assert "-A WEAVE-FROM-CONTAINERS -i shop0 -j WEAVE-MESH-PORTS" in listing
     assert call_in(host.namespace, lambda: iptables.find_repairs(FirewallFacts(), NFT)) == []
+
+
+def test_a_chain_may_have_a_name_that_is_too_long_for_iptables(host: Host) -> None:
+    chain = "ip filter allow_from_the_management_network"
+    nft(host, f"add chain {chain}")
+    nft(host, f"add rule {chain} {_NATIVE_RULES[0]}")
+    call_in(host.namespace, lambda: iptables.ensure_rules(FirewallFacts()))
+    assert list_chain(host, "ip filter FORWARD")[0] == "jump WEAVE-FORWARD"
+    call_in(host.namespace, iptables.remove_rules)
+    assert "WEAVE" not in nft(host, "list ruleset")
+
+
+@pytest.mark.parametrize("has_our_rules", [False, True])
+def test_such_a_rule_does_not_move_us_to_the_other_backend(host: Host, has_our_rules: bool) -> None:
+    if has_our_rules:
+        call_in(host.namespace, lambda: iptables.ensure_rules(FirewallFacts()))
+    nft(host, f"insert rule ip filter INPUT {_NATIVE_RULES[0]}")
+    add_docker_rules(host, LEGACY)
+    assert call_in(host.namespace, iptables.find_backend) == (NFT if has_our_rules else LEGACY)

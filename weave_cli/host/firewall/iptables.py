@@ -74,9 +74,9 @@ _DOCKER_BRIDGE_RULES: Final = (
     re.compile(r"-A DOCKER-ISOLATION-STAGE-1 -i (\S+) ! -o \1 -j DOCKER-ISOLATION-STAGE-2"),
     re.compile(r"-A DOCKER-(?:ISOLATION-STAGE-1|INTERNAL) ! -s \S+ (?:! -i \S+ )?-o (\S+) -j DROP"),
 )
-#: How iptables-nft fails to list a table, and a chain, with a rule that was created with nft.
+#: How iptables-nft fails to list a table, and a chain, with a rule or name that was created with nft.
 _NATIVE_TABLE: Final = re.compile("is incompatible|Parsing nftables rule failed")
-_NATIVE_CHAIN: Final = re.compile("chain `.* is incompatible|Parsing nftables rule failed")
+_NATIVE_CHAIN: Final = re.compile("chain .*(is incompatible|too long)|Parsing nftables rule failed")
 
 
 def find_backend() -> str:
@@ -311,6 +311,10 @@ def has_legacy_tables() -> bool:
 
 def _has_docker(backend: str) -> bool:
     listing = list_rules(backend)
+    # Docker's chains may be copies that nft has restored, while Docker itself has moved to the other backend.
+    is_native = any(line.startswith(INCOMPATIBLE_MARK) for line in listing)
+    if is_native and "-N WEAVE-INPUT" not in listing and _has_docker(LEGACY):
+        return False
     return any(chain in listing for chain in _DOCKER_CHAINS)
 
 
