@@ -9,12 +9,13 @@ the operator's runtime-only settings.
 from __future__ import annotations
 
 import re
+import stat
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Final
 from xml.etree import ElementTree
 
-from weave_cli.base.atomic_files import rewrite_file
+from weave_cli.base.atomic_files import replace_file, rewrite_file
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host, real_host_path
@@ -191,5 +192,8 @@ def _edit_zone(zone: str, edit: Callable[[bytes, Sequence[str]], bytes], names: 
     is_default = shipped.exists() and zone_files.is_equivalent(content, shipped.read_bytes())
     if is_default and not on_host(own).is_symlink():
         path.unlink()
-    else:
+        return
+    try:
         rewrite_file(path, content)
+    except PermissionError:  # a helper container cannot give a file to another owner
+        replace_file(path, content, mode=stat.S_IMODE(path.stat().st_mode) if path.exists() else 0o644)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 from pathlib import Path
 
@@ -126,6 +127,22 @@ def test_the_zone_file_keeps_its_comments_layout_and_mode(root: Path, is_link: b
     firewalld.release_bridges()
     assert (file.read_bytes(), file.stat().st_mode & 0o777) == (before, 0o640)
     assert own(root, "trusted").is_symlink() == is_link
+
+
+def test_the_zone_is_edited_even_if_its_owner_cannot_be_kept(
+    root: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(*_: int) -> None:
+        raise PermissionError
+
+    file = own(root, "trusted")
+    file.write_text(TRUSTED)
+    file.chmod(0o640)
+    monkeypatch.setattr(os, "fstat", lambda _: os.stat_result((0, 0, 0, 0, 4711, 4711, 0, 0, 0, 0)))
+    monkeypatch.setattr(os, "fchown", refuse)
+    firewalld.accept_bridges()
+    monkeypatch.undo()
+    assert (file.read_text(), file.stat().st_mode & 0o777) == (bind(*firewalld.INTERFACES), 0o640)
 
 
 def test_files_of_a_removed_package_are_left_alone(root: Path) -> None:
