@@ -16,7 +16,7 @@ _MIN_COLUMNS: Final = 20
 _MESSAGE_WIDTH: Final = 80
 _PROGRAMS: Final = (
     "weave|docker|sudo|ssh|systemctl|chmod|apt-get|pipx?"
-    r"|ip|networkctl|nmcli|iptables\S*|nft|ufw|firewall-cmd"
+    r"|ip|networkctl|nmcli|ip6?tables\S*|nft|ufw|firewall-cmd"
 )
 #: A command in a message, either quoted or between a colon and the end of the line, counts as one word.
 _MESSAGE_WORD: Final = re.compile(

@@ -208,7 +208,7 @@ def _warn_about_firewall(settings: Settings, output: Output) -> None:
         if may_be_blocked(report["Router"]["Connections"]):
             from weave_cli.cli.doctor.firewall_facts import find_firewall_problems
 
-            where = f" on {host}" if (host := find_remote_host(settings)) else ""
+            where = f" on {host}, run" if (host := find_remote_host(settings)) else ""
             for finding in find_firewall_problems(settings, report):
                 text = f"WARNING: {finding.message}\nTo fix it{where}: {finding.fix}"
                 output.notice(text, NoticeCode.FIREWALL)

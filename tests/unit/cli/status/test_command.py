@@ -154,3 +154,20 @@ def _read_until(terminal: int, pattern: str | None) -> str:
                 return output
             output += data.decode()
     raise AssertionError(f"{pattern!r} was not seen in {output!r}")
+
+
+@pytest.mark.parametrize("host", [None, "NAS"])
+@pytest.mark.parametrize("program", ["iptables-nft", "ip6tables-nft"])
+def test_a_terminal_gets_the_firewall_fix_on_one_line(
+    api: CannedRouterApi, capsys: Output, monkeypatch: pytest.MonkeyPatch, host: str | None, program: str
+) -> None:
+    fix = "; ".join(f"{program} -I INPUT -s peer -p {name} --dport 6783 -j ACCEPT" for name in ("tcp", "udp"))
+    finding = warning("firewall.policy", "the ports are blocked", why="-", fix=fix)
+    monkeypatch.setattr(firewall_facts, "find_firewall_problems", lambda *_: (finding,))
+    monkeypatch.setattr("weave_cli.cli.status.pages.find_remote_host", lambda _: host)
+    monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
+    api.answers["GET /report"] = (200, json.dumps(mesh_report(3, dead_targets=["10.0.0.9:6783"])))
+    assert root.run(["status", "connections"]) == 0
+    warned = capsys.readouterr().err
+    assert fix in warned
+    assert ("on NAS" in warned) == bool(host)
