@@ -41,7 +41,7 @@ from weave_cli.cli.doctor.firewall_facts import read_firewall
 from weave_cli.cli.output.console import BUG_HINT, describe_bug, print_bug
 from weave_cli.host.kernel_probe import probe_kernel
 
-_RESTARTS_DOCKER: Final = re.compile(r"\brestart docker\b", re.IGNORECASE)
+_RESTARTS_DOCKER: Final = re.compile(r"(?<!docker )\brestart docker\b", re.IGNORECASE)
 
 #: In order of dependency: a problem in one category can cause those in later ones.
 CATEGORIES: Final[Mapping[str, Callable[[CheckContext], Iterable[Finding]]]] = {
