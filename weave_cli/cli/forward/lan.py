@@ -8,12 +8,17 @@ from __future__ import annotations
 
 import socket
 from functools import partial
+from typing import Final
 
 from weave_cli.base.settings import Settings
 from weave_cli.engine import lookup
 from weave_cli.engine.facts import Facts, read_endpoints
 from weave_cli.engine.lan_networks import LAN_DRIVERS
 from weave_cli.host.netlink.netns import call_in_namespace
+
+UNREACHABLE_HINT: Final = (
+    "The Docker host needs a route to other machines on that LAN, unless the network has an --ip-range."
+)
 
 
 def may_take_address(network: Facts) -> bool:

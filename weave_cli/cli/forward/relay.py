@@ -230,12 +230,13 @@ class _Relay:
                 failures.append((join_host_port(address, self._request.port), error))
         is_refused = any(isinstance(error, ConnectionRefusedError) for _, error in failures)
         reasons = "; ".join(f"{target}: {error.strerror or error}" for target, error in failures)
-        raise HostError(
-            f"cannot connect to {self._request.name} at {reasons}",
-            hint=self._resolver.advise_on_refusal()
-            if is_refused
-            else "See 'weave status'. A container attached in its own subnet needs --attach.",
-        )
+        if is_refused:
+            hint = self._resolver.advise_on_refusal()
+        elif self._lan:
+            hint = lan.UNREACHABLE_HINT
+        else:
+            hint = "See 'weave status'. A container attached in its own subnet needs --attach."
+        raise HostError(f"cannot connect to {self._request.name} at {reasons}", hint=hint)
 
     def _dial(self, address: str) -> socket.socket:
         family = socket.AF_INET6 if is_ipv6(address) else socket.AF_INET
