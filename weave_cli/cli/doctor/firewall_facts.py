@@ -148,8 +148,12 @@ def _find_blocking_zone(result: PortProbe | None) -> str:
 
 
 def _list_peers(context: CheckContext, *, ipv6: bool) -> list[str]:
-    """Return the IP addresses of connections and targets in one address family."""
-    hosts = (host_of(entry["Address"]) for entry in context.connections if is_needed(entry))
+    """Return the IP addresses of connections and targets in one address family.
+
+    Only the first is probed. An allowlist admits the connected ones, so they come last.
+    """
+    entries = sorted(context.connections, key=lambda entry: entry["State"] == "established")
+    hosts = (host_of(entry["Address"]) for entry in entries if is_needed(entry))
     ips = [ip for ip in hosts if re.fullmatch("[0-9a-f]*:[0-9a-f:]*" if ipv6 else "[0-9.]+", ip)]
     # The mesh ports are closed to weave's own networks on purpose.
     return [ip for ip in dict.fromkeys(ips) if not is_behind_weave(ip)]

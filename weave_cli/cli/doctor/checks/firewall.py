@@ -255,7 +255,8 @@ def _check_ports(state: FirewallState) -> Iterator[Finding]:
     if state.probe_error:
         yield note("firewall.ports", f"could not probe the mesh ports: {state.probe_error}")
     elif not blockers and not others:
-        yield ok("firewall.ports", "the firewall allows the mesh ports")
+        source = f" from {state.peers[0]}" if state.peers and not state.is_encrypted else ""
+        yield ok("firewall.ports", f"the firewall allows the mesh ports{source}")
 
 
 def _find_blockers(state: FirewallState) -> Iterator[Blocker]:
