@@ -64,7 +64,9 @@ def set_up_home(host):
         host.run(f"cat >{path}", stdin=text)
     host.run("systemctl enable home")
     host.run("docker network create -o com.docker.network.bridge.name=br-mail apps")
-    host.run("docker network create -d macvlan -o parent=eth0 --subnet 198.51.100.0/24 lan")
+    host.run(
+        "docker network create -d macvlan -o parent=eth0 --subnet 198.51.100.0/24 --gateway 198.51.100.1 lan"
+    )
     start_filter(host, "--no-resolv")
     host.run("docker update --restart=always filter")
     host.run(f"{_RUN} --name mail --net=apps -p 8001:80 busybox httpd -f -h /etc")
