@@ -49,7 +49,8 @@ def prepare_home(server: LabHost, home: LabHost) -> None:
         server.run(f"weave network create --internal --subnet {subnet} {name}")
     home.run(f"weave relaunch --only-networks edge,{','.join(_IDLE_SUBNETS)}", timeout=180)
     until(lambda: networks(home) == {"edge", *_IDLE_SUBNETS}, 60, "home has the listed networks")
-    home.run("docker network create private")
+    # A subnet from Docker's pools could give its container the address that the intruder has on the server.
+    home.run("docker network create --subnet 198.18.7.0/24 private")
     _start(home, "private", f"--net=private {_WEAVE_DNS}")
     # On a real host, containers inherit this setting.
     _start(home, "client", f"--net=private --net=edge --sysctl net.ipv4.ip_forward=1 {_WEAVE_DNS}")
