@@ -21,16 +21,17 @@ _PROJECT_SIZE = 3
 
 
 def deploy(server, home, count):
-    run(server, "weave network create edge")
+    """The project is on the internal network of the guide. Further sites need docker_gwbridge."""
+    run(server, "weave network create --internal edge && weave network create shop")
     always = f"{RUN} --restart=always $(weave dns-args)"
     server.run(f"{always} --name foo --net=weave -h foo.weave.local {SLEEP}")
-    server.run(f"{always} --name traefik --net=edge {SLEEP}")
+    server.run(f"{always} --name traefik --net=shop {SLEEP} && docker network connect edge traefik")
     compose_plugin.install(home)
-    run(home, "weave network wait edge && docker tag busybox busybox:1.37")
+    run(home, "weave network wait edge && weave network wait shop && docker tag busybox busybox:1.37")
     run(home, f"LOGIN=none docker compose --project-directory {_EXAMPLE} up -d")
     for number in range(count - _PROJECT_SIZE):
         home.run(f"{always} --name site{number} --net=photos_default {SLEEP}")
-        home.run(f"docker network connect --alias=alias{number} edge site{number}")
+        home.run(f"docker network connect --alias=alias{number} shop site{number}")
 
 
 def read_networks(host, *, with_addresses):
@@ -39,7 +40,7 @@ def read_networks(host, *, with_addresses):
     containers = json.loads(host.run("docker inspect $(docker ps -aq)"))
     return {
         container["Name"][1:]: {
-            name: [entry[key] for key in keys] if name in ("weave", "edge") else entry["Aliases"]
+            name: [entry[key] for key in keys] if name in ("weave", "edge", "shop") else entry["Aliases"]
             for name, entry in container["NetworkSettings"]["Networks"].items()
         }
         for container in containers
@@ -75,7 +76,7 @@ def prune_and_cut_power(host):
 @pytest.mark.parametrize(
     ("as_services", "count"),
     [
-        (True, _PROJECT_SIZE),
+        (True, _PROJECT_SIZE + 1),
         pytest.param(True, 40, marks=pytest.mark.night),
         pytest.param(False, 40, marks=pytest.mark.night),
     ],
@@ -99,7 +100,8 @@ def test_all_containers_return_with_their_networks(spare_pair, as_services, coun
 
     for event in (change_settings, prune_and_reboot, prune_and_cut_power):
         at_once(*(lambda host=host, event=event: check(host, event) for host in spare_pair))
-        wait_for_ping(server, "traefik", "photos-app-1", timeout=90)
+        for name in ("photos-app-1", "alias0"):
+            wait_for_ping(server, "traefik", name, timeout=90)
         wait_for_ping(home, "photos-app-1", "db")
         ping = "docker run --rm --net=weave $(weave dns-args) busybox ping -c1 -W2 -q foo"
         until(lambda ping=ping: home.run(ping), 60, "the README's example works")
