@@ -12,6 +12,7 @@ from tests.lab.firewalls import firewalls_on, start_firewalld
 from tests.lab.hosts import LabHost
 from tests.lab.operations import start
 from tests.lab.systemd import boot_with_systemd
+from weave_cli.base.settings import is_older
 from weave_cli.deploy.host_config import CONFIG_FILE
 
 pytestmark = pytest.mark.night
@@ -74,7 +75,8 @@ def test_containers(spare_host: LabHost) -> None:
         " && docker network create -d weavemesh --ipam-driver weavemesh --subnet 10.33.0.0/24 inner"
         " && ! docker network connect inner both"
     )
-    follow(host, "containers.overlap", overlap, "docker exec both true")
+    if is_older(host.engine.version, "29.0"):  # later engines do not keep a network that fails to connect
+        follow(host, "containers.overlap", overlap, "docker exec both true")
     expose = "weave expose --network shop --allow-from 198.51.100.7/32"
     follow(host, "expose.forwarding", f"{expose} && sysctl -w net.ipv4.ip_forward=0")
     start(host, "web", "--net=shop")
