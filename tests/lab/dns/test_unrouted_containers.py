@@ -85,7 +85,9 @@ def test_doctor_names_each_case_and_its_fix_works(hosts: tuple[LabHost, LabHost]
     two.run("weave launch $HOST1", timeout=180)
     until(lambda: two.run("docker network inspect shop"), 30, "host 2 has the network")
     two.run(f"docker run -d --init --name db --net shop --ip {_DB} busybox sleep 1d")
-    one.run("docker network create -d macvlan -o parent=eth0 --subnet 198.51.100.0/24 lan")
+    one.run(
+        "docker network create -d macvlan -o parent=eth0 --subnet 198.51.100.0/24 --gateway 198.51.100.1 lan"
+    )
     for name in ("ordinary", *_CASES):
         start(one, name, "172.17.0.1")
     wait_for_answer(one, "ordinary", "db", _DB)
