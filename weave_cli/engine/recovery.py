@@ -81,6 +81,8 @@ _MESH_NOT_READY: Final = re.compile(
 
 #: Docker's errors while a container that another one needs is not running.
 _NEEDED_STOPPED: Final = re.compile(r"\ba non running container\b|\bcontainer \S+ is not running")
+#: Docker shows an empty one as null until it has loaded the container again at its own start.
+_DNS_LISTS: Final = ("Dns", "DnsOptions", "DnsSearch")
 #: The settings that can be `container:X`. With `Links`, they are all that make a start depend on another.
 _SHARED_NAMESPACES: Final = ("NetworkMode", "PidMode", "IpcMode")
 
@@ -166,7 +168,10 @@ def _to_failed(details: Facts) -> FailedContainer:
 
 def take_fingerprint(details: Facts) -> str:
     """Return a value that changes when the container starts, is updated or renamed, or changes networks."""
-    settings = [details.get(key) for key in ("Id", "Name", "HostConfig")]
+    host_config = dict(details.get("HostConfig") or {})
+    for key in host_config.keys() & _DNS_LISTS:
+        host_config[key] = host_config[key] or []
+    settings = [details.get("Id"), details.get("Name"), host_config]
     text = json.dumps([*settings, details["State"].get("StartedAt"), sorted(read_networks(details))])
     return hashlib.sha256(text.encode()).hexdigest()[:16]
 

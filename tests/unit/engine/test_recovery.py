@@ -13,7 +13,12 @@ from tests.fakes.docker_api import FakeDockerApi, running_docker
 from weave_cli.engine.client import open_docker
 from weave_cli.engine.facts import MAC_OPTION
 from weave_cli.engine.reconnection import DisconnectedContainer, list_disconnected
-from weave_cli.engine.recovery import failed_without_plugin, list_failed, list_failed_dependents
+from weave_cli.engine.recovery import (
+    failed_without_plugin,
+    list_failed,
+    list_failed_dependents,
+    take_fingerprint,
+)
 from weave_cli.router_api.aio import ROUTER_NOT_RUNNING
 
 _INSPECT = f"/containers/{'c' * 64}/json"
@@ -222,3 +227,10 @@ def test_network_that_is_also_listed_by_its_short_id_is_the_containers_first(api
     (container,) = disconnected(api)
     assert container.is_lost
     assert MAC_OPTION in container.endpoint["DriverOpts"]
+
+
+def test_a_restart_of_docker_does_not_change_a_fingerprint() -> None:
+    def take(servers):
+        return take_fingerprint({"Id": "c" * 64, "State": {}, "HostConfig": {"Dns": servers}})
+
+    assert take(None) == take([]) != take(["192.0.2.1"])
