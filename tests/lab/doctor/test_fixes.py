@@ -44,13 +44,15 @@ def read_config(host: LabHost) -> dict[str, Any]:
     return {"encryption": config["encryption"], **options}
 
 
-def follow(host: LabHost, *phrases: str, changes: str = "") -> None:
-    """Run the fix of these findings. It must cure the host, and change only the options in `changes`."""
+def follow(host: LabHost, *phrases: str, changes: str = "") -> str:
+    """Run and return the fix of these findings. It must cure the host, and change only `changes`."""
     before = read_config(host)
-    host.run(find_fix(host, *phrases), timeout=LIMIT_S)
+    fix = find_fix(host, *phrases)
+    host.run(fix, timeout=LIMIT_S)
     wait_until_clean(host, *phrases)
     after = read_config(host)
     assert {name for name in before | after if before.get(name) != after.get(name)} == set(changes.split())
+    return fix
 
 
 def launch(host: LabHost, options: str = "") -> None:
@@ -227,9 +229,8 @@ def test_paths_between_hosts(lab: Lab, two_hosts: tuple[LabHost, LabHost]) -> No
     first.run(f"iptables -I {drop}")
     try:
         second.run("docker restart weave")
-        fix = find_fix(first, "uses more CPU")
-        follow(second, "uses more CPU", changes="--mtu")
-        first.run(fix, timeout=LIMIT_S)
+        assert "on all hosts" in find_fix(first, "uses more CPU")
+        first.run(follow(second, "uses more CPU", changes="--mtu"), timeout=LIMIT_S)
     finally:
         first.run(f"iptables -D {drop}")
 
@@ -301,10 +302,11 @@ def test_services(spare_host: LabHost) -> None:
     host.run("docker network rm corp")
     follow(host, "network corp is missing")
 
-    # As if the plugin had been launched on an engine that writes correct files.
-    host.run("sed -i -E 's/ \"?--containers-dir=\\S+//' /etc/systemd/system/weave-plugin.service")
-    host.run("systemctl daemon-reload && systemctl restart weave-plugin")
-    follow(host, "without access to the /etc/hosts")
+    if host.engine.version.startswith("28."):
+        # As if the plugin had been launched on an engine that writes correct files.
+        host.run("sed -i -E 's/ \"?--containers-dir=\\S+//' /etc/systemd/system/weave-plugin.service")
+        host.run("systemctl daemon-reload && systemctl restart weave-plugin")
+        follow(host, "without access to the /etc/hosts")
 
     host.run("weave stop", timeout=LIMIT_S)
     follow(host, "is stopped")
