@@ -58,10 +58,10 @@ def measure(host: LabHost, count: int, network: str) -> Figures:
         ("engine restart", host.stop_engine, host.start_engine),
         ("power cut", host.power_off, host.boot),
     ):
-        before = _list_addresses(host)
-        figures[f"{name}, s"], running = _time_restart(host, count, down, up)
+        before = list_addresses(host)
+        figures[f"{name}, s"], running = time_restart(host, count, down, up)
         figures[f"{name}, not restarted"] = count - running
-        figures[f"{name}, addresses changed"] = len(_list_addresses(host) - before)
+        figures[f"{name}, addresses changed"] = len(list_addresses(host) - before)
         _replace_stopped(host, run)
         print(network, count, {key: round(value, 1) for key, value in figures.items()}, file=sys.stderr)
     host.run(f"docker ps -aq {_LABEL_FILTER} | xargs docker rm -f", timeout=_DEADLINE_S)
@@ -120,7 +120,7 @@ def _measure_running(host: LabHost, counts: Sequence[int]) -> dict[str, Figures]
     return {f"weave {count}": measure(host, count, "weave") for count in counts} | bridge
 
 
-def _time_restart(
+def time_restart(
     host: LabHost, count: int, down: Callable[[], None], up: Callable[[], None]
 ) -> tuple[float, int]:
     """Return the seconds until the last container restarted, and the number of running containers."""
@@ -145,7 +145,7 @@ def _replace_stopped(host: LabHost, run: str) -> None:
     host.run(f"for one in $({stopped}); do docker rm -f $one; {run}; done", timeout=_DEADLINE_S)
 
 
-def _list_addresses(host: LabHost) -> set[str]:
+def list_addresses(host: LabHost) -> set[str]:
     template = "{{.Id}} {{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}"
     return set(host.run(f"docker inspect -f '{template}' $(docker ps -q {_LABEL_FILTER})").splitlines())
 

@@ -14,6 +14,7 @@ from tests.bench.measure import BenchError, Row
 from tests.lab import engines, needs
 from tests.lab.box import BoxError
 from tests.lab.hosts import EngineStartError, Lab, LabHost
+from tests.lab.other_builds import DIRECTORY, install_release
 from tests.lab.shell import CommandError
 
 Hosts = tuple[LabHost, LabHost]
@@ -52,6 +53,17 @@ def run_on_hosts(hosts: Hosts, benchmark: Callable[[Hosts], list[Row]]) -> list[
         return benchmark(hosts)
     except (CommandError, EngineStartError, BoxError) as error:
         raise BenchError(str(error)) from error
+
+
+def install_builds(lab: Lab, release: str | None) -> dict[str, LabHost]:
+    """Install this code as `OTHER` on one host, and a release in the same way on another."""
+    hosts = {"new": lab.host(1)}
+    hosts["new"].run(f"mkdir -p {DIRECTORY} && cp -a {REPOSITORY}/weave_cli {DIRECTORY}")
+    hosts["new"].run(f"python -m compileall -q {DIRECTORY}", timeout=300)
+    if release:
+        hosts["old"] = lab.host(2)
+        install_release(hosts["old"], release)
+    return hosts
 
 
 def launch(hosts: Hosts, options: str = "") -> None:
