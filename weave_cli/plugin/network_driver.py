@@ -173,8 +173,11 @@ class NetworkDriver:
     def _forget(self, endpoint_id: str, address: int | None) -> None:
         config = None
         try:
-            config = self.journal.find_network(self.journal.read_endpoint(endpoint_id).network)
+            network_id = self.journal.read_endpoint(endpoint_id).network
+            config = self.journal.find_network(network_id)
             self.journal.mark_endpoint_gone(endpoint_id)
+            if self.journal.has_endpoints(network_id):
+                config = None  # its devices are still in use
         except WeaveError as error:
             log.error("endpoint %s: %s", endpoint_id, error)
         self.links.delete_later(endpoint_id)

@@ -86,6 +86,8 @@ class PluginRegistrar(Registrar):
         self._services: frozenset[ComposeService] | None = None
         """What the router has; None if that is unknown."""
         self._are_services_due = False
+        self._without_service: set[str] = set()
+        """The containers whose events have shown no labels of Compose. A network's events have no labels."""
         for container, address, fqdn in journal.list_names():
             self._names[container] = {*self._names.get(container, ()), DnsName(container, address, fqdn)}
 
@@ -95,6 +97,7 @@ class PluginRegistrar(Registrar):
         A container that is starting now has already reported its connection.
         """
         self._gap_ends_at = asyncio.get_running_loop().time() + _SUBSCRIPTION_GAP_S
+        self._without_service.clear()
         self.resync()
         self._queue.put_later(_ROLLBACK_S, self._compare_all)
 
@@ -114,7 +117,7 @@ class PluginRegistrar(Registrar):
                 self._services = services
 
     async def _handle(self, event: Event) -> None:
-        if event.action in ("create", "destroy", "connect", "disconnect") and not self._are_services_due:
+        if self._may_change_services(event) and not self._are_services_due:
             self._are_services_due = True
             self._queue.put_later(_SERVICES_DELAY_S, self._publish_services)
         if not isinstance(event, NetworkEvent):
@@ -135,6 +138,15 @@ class PluginRegistrar(Registrar):
             self._queue.put_later(BUSY_AFTER_S, partial(self._resync_if_busy, event.container_id))
         elif event.action == "destroy":
             self._networks.pop(event.network_id, None)
+
+    def _may_change_services(self, event: Event) -> bool:
+        if isinstance(event, NetworkEvent):
+            return event.action != "prune" and event.container_id not in self._without_service
+        if event.action == "destroy":
+            self._without_service.discard(event.container_id)
+        elif not event.is_replica:
+            self._without_service.add(event.container_id)
+        return event.is_replica and event.action in ("create", "destroy")
 
     async def _resync_if_busy(self, container_id: str) -> None:
         """Remove the names of a released address even so, because another container may get it."""

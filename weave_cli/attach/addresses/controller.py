@@ -77,6 +77,8 @@ class AddressController:
         self._containers = _Watch(ReadContainers, self._on_containers, self._calls, timing.interval_s)
         self._usage = _Watch(ReadUsage, self._on_usage, self._calls, timing.interval_s)
         self._wake_at = now
+        self._foreign: set[str] = set()
+        """The containers that were on none of our networks when last observed, until a `connect`."""
 
     # Docker's calls
 
@@ -109,7 +111,9 @@ class AddressController:
 
     def on_event(self, action: str, container: str, now: float) -> None:
         """Schedule an observation of the container that one of Docker's events is about."""
-        if self._serves_docker and action in _ASSIGNMENT_EVENTS:
+        if action == "connect":
+            self._foreign.discard(container)
+        if self._serves_docker and action in _ASSIGNMENT_EVENTS and container not in self._foreign:
             self._containers.add(container, now)
             if action == "create":
                 self._grants.unread.add(container)
@@ -168,6 +172,10 @@ class AddressController:
         self._grants.unread -= read.changed - self._containers.changed
         if not isinstance(outcome.result, WeaveError):
             compare_containers(self._table, read, outcome.result)
+            foreign = {key for key, container in outcome.result.by_id.items() if not container.assignments}
+            if read.is_full:
+                self._foreign = set()
+            self._foreign |= foreign - self._containers.changed
 
     def _on_usage(self, read: Read, outcome: Outcome) -> None:
         if isinstance(outcome.result, WeaveError):

@@ -48,7 +48,7 @@ def read_containers(client: Docker, drivers: Collection[str], ids: Collection[st
         )
         for row in _list_rows(client, ids)
     }
-    return Containers(by_id, set(networks.by_id))
+    return Containers(by_id, set(networks.by_id), networks.list_others())
 
 
 def read_usage(
@@ -162,6 +162,9 @@ class _RouterNetworks:
             for network in networks
             if network.address_driver in drivers and network.subnet and network.scope != "swarm"
         }
+
+    def list_others(self) -> set[str]:
+        return self._names.keys() - self.by_id.keys()
 
     def list_entries(self, row: Row) -> Iterator[tuple[DockerNetwork, Row]]:
         for network_id, entry in list_joined(row, self._names):

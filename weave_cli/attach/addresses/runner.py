@@ -38,7 +38,7 @@ from weave_cli.base.logs import LogReporter
 from weave_cli.daemon.tasks import Tasks, cancel, in_thread
 from weave_cli.daemon.timers import Timer
 from weave_cli.engine.async_client import AsyncDockerClient
-from weave_cli.engine.events import Event
+from weave_cli.engine.events import Event, NetworkEvent
 from weave_cli.engine.lookup import inspect_container
 from weave_cli.net.addresses import Cidr
 from weave_cli.router_api import endpoints
@@ -90,6 +90,8 @@ class AddressRunner:
         self._tasks: dict[asyncio.Task[None], Call | None] = {}
         self._timer = Timer("addresses of containers", self._wake)
         self._is_closed = False
+        self._other_networks: Collection[str] = ()
+        """The IDs of the networks that are known to get their addresses elsewhere, which cannot change."""
         self._store_error: StoreError | None = None
 
     async def request(self, request: GrantRequest) -> Cidr:
@@ -139,6 +141,8 @@ class AddressRunner:
         self._pump()
 
     def on_event(self, event: Event) -> None:
+        if isinstance(event, NetworkEvent) and event.network_id in self._other_networks:
+            return
         if event.action == "connect" and self._ipam:
             self._start(self._report_when_connected(event))
         else:
@@ -246,7 +250,9 @@ class AddressRunner:
             case CheckExhausted():
                 return (await self._router.get_allocator_status()).state is AllocatorState.EXHAUSTED
             case ReadContainers():
-                return await self._docker.call(read_containers, drivers, () if call.is_full else call.changed)
+                seen = await self._docker.call(read_containers, drivers, () if call.is_full else call.changed)
+                self._other_networks = seen.other_networks
+                return seen
             case ReadUsage():
                 return await self._read_usage(call, drivers)
             case Claim():

@@ -1,0 +1,70 @@
+"""What plugin and proxy ask Docker for one container that is started and removed."""
+
+import re
+from collections import Counter
+from functools import partial
+
+import pytest
+
+from weave_cli.attach.addresses.controller import Timing
+from weave_cli.router_api.discovery import ONEOFF_LABEL, PROJECT_LABEL, SERVICE_LABEL
+
+
+@pytest.fixture
+def launched(host, monkeypatch):
+    """The periodic checks never run."""
+    monkeypatch.setattr("weave_cli.plugin.wiring.RECONCILE_INTERVAL_S", 3600)
+    monkeypatch.setattr("weave_cli.proxy.rewriting.rewriter.Timing", partial(Timing, interval_s=3600))
+    host.launch()
+    host.start_proxy()
+    host.create_network("shop", subnet="10.48.0.0/24")
+    host.wait(3)
+    host.docker.create_network("plain", "bridge", "172.30.0.0/24", address_driver="default")
+    return host
+
+
+def list_requests(host, network):
+    """Leaves out the user's own requests, and the filters."""
+    host.wait(3)
+    requests = host.server.api.requests
+    requests.clear()
+    name = f"app{len(host.engine.containers)}-{network}"  # a name that was used before inherits an address
+    host.docker.run(name, network)
+    host.wait(3)
+    host.docker.remove(name)
+    host.wait(3)
+    return Counter(re.sub(r"/v[\d.]+|/[0-9a-f]{64}|\?.*", "", line) for line in requests if "GET" in line)
+
+
+def test_the_requests_are_the_same_beside_3_and_30_containers(launched):
+    launched.wait(75)  # for the checks that follow a launch
+    lists = []
+    for numbers in (range(3), range(3, 30)):
+        for number in numbers:
+            labels = {PROJECT_LABEL: "shop", SERVICE_LABEL: f"s{number}", ONEOFF_LABEL: "False"}
+            launched.docker.run(f"s{number}", "shop", Labels=labels)
+        lists.append({network: list_requests(launched, network) for network in ("shop", "plain")})
+    few, many = lists
+    assert few == many
+    # The plugin reads the new container once. Each daemon may inspect it, because it could be a sidecar.
+    assert many["plain"]["GET /networks"] == 1
+    assert many["plain"].total() <= 5
+
+
+@pytest.mark.parametrize("is_running", [False, True])
+def test_a_container_from_a_bridge_keeps_the_address_that_it_gets_later(launched, is_running):
+    docker = launched.docker
+    docker.run("app", "plain")
+    if not is_running:
+        docker.stop("app")
+    launched.wait(3)
+    docker.call("POST", "/networks/weave/connect", {"Container": "app"})
+    if not is_running:
+        docker.start("app")
+    address = docker.address("app")
+    docker.stop("app")
+    launched.wait(3)
+    assert address in launched.list_allocated()
+    docker.remove("app")
+    launched.wait(3)
+    assert address not in launched.list_allocated()
