@@ -7,10 +7,10 @@ from collections.abc import Callable
 from contextlib import ExitStack
 
 from tests.kernel.namespaces import Host, call_in
-from weave_cli.host.changes import open_firewall_events, wait_for_change
+from weave_cli.host.changes import open_firewall_events, receive_firewall_change, wait_for_change
 
 
-def is_noticed(host: Host, change: Callable[[], object]) -> bool:
+def is_noticed(host: Host, change: Callable[[], object], *, is_urgent: bool = True) -> bool:
     """Whether the kernel sends a relevant event within half a second of the change."""
 
     async def watch() -> bool:
@@ -19,7 +19,11 @@ def is_noticed(host: Host, change: Callable[[], object]) -> bool:
             await asyncio.to_thread(change)
             try:
                 async with asyncio.timeout(0.5):
-                    await wait_for_change(events, lambda: None)
+                    await (
+                        wait_for_change(events, lambda: None)
+                        if is_urgent
+                        else receive_firewall_change(events)
+                    )
             except TimeoutError:
                 return False
             return True

@@ -11,8 +11,8 @@ from weave_cli.host.devices.arp import UplinkAnnouncer
 from weave_cli.host.devices.bindings import (
     is_current,
     list_bindings,
-    may_change_bindings,
     open_binding_events,
+    read_rebound,
     record_bindings,
 )
 from weave_cli.host.devices.bridge import ensure_bridge
@@ -33,6 +33,13 @@ def list_current(host: Host) -> set[tuple[str, str, int]]:
     return {(format_address(binding.address), binding.mac, binding.network.vni) for binding in bindings}
 
 
+def list_rebound(host, make_events):
+    """The addresses of the devices that the events name."""
+    indices = set().union(*map(read_rebound, call_in(host.namespace, make_events)))
+    bindings = call_in(host.namespace, lambda: list_bindings(indices))
+    return {format_address(binding.address) for binding in bindings}
+
+
 def test_a_container_has_the_recorded_addresses_that_are_on_its_interface(underlay: Underlay) -> None:
     host = underlay.host()
     call_in(host.namespace, lambda: ensure_bridge(BRIDGE_MAC, 1450))
@@ -48,7 +55,7 @@ def test_a_container_has_the_recorded_addresses_that_are_on_its_interface(underl
             record_bindings("vethwl1", MAC, map(parse_any_address, ("10.9.0.7", "fd00::7", "10.9.0.8")))
             return receive_pending(events)
 
-    assert any(map(may_change_bindings, call_in(host.namespace, record)))
+    assert list_rebound(host, record) == {"10.9.0.7", "fd00::7", "10.9.0.8"}
     assert list_current(host) == {("10.9.0.7", MAC, AUTOMATIC.vni), ("fd00::7", MAC, AUTOMATIC.vni)}
     underlay.run_in(container, "ip link set eth0 address 02:00:00:00:00:08")
     assert list_current(host) == set()
@@ -64,7 +71,7 @@ def test_an_exposed_host_has_the_addresses_of_its_own_interfaces(underlay: Under
             host.run("ip addr add 10.9.0.1/24 dev weave")
             return receive_pending(events)
 
-    assert any(map(may_change_bindings, call_in(host.namespace, expose)))
+    assert list_rebound(host, expose) == {"10.9.0.1"}
     host.run("ip addr add 10.8.0.1/24 dev weaveex-00002a")
     assert list_current(host) == {("10.9.0.1", BRIDGE_MAC, AUTOMATIC.vni), ("10.8.0.1", MAC, 0x2A)}
 

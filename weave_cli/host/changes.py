@@ -15,12 +15,19 @@ from contextlib import AbstractContextManager, suppress
 from pathlib import Path
 from typing import Final
 
-from weave_cli.base.host_text import read_host_text
-from weave_cli.base.names import BRIDGE, TUNNEL_DEVICE
+from weave_cli.base.host_text import read_host_text, read_rows
+from weave_cli.base.names import BRIDGE, BRIDGE_VETH_PREFIX, TUNNEL_DEVICE
 from weave_cli.host.devices.wireguard import TUNNEL_TABLE
 from weave_cli.host.firewall.iptables import filters_bridges, has_br_netfilter
 from weave_cli.host.firewall.nftables import DOCKER_BRIDGE_CHAIN, NETLINK_NETFILTER, NFNLGRP_NFTABLES
-from weave_cli.host.netlink.netlink_socket import MAX_DATAGRAM_SIZE, open_events
+from weave_cli.host.firewall.rules import UNORDERED_TABLES
+from weave_cli.host.netlink.netlink_socket import (
+    MAX_DATAGRAM_SIZE,
+    open_events,
+    read_attributes,
+    read_text,
+    split_messages,
+)
 from weave_cli.host.netlink.routes import list_routing_rules, list_table
 from weave_cli.net.networks import AUTOMATIC
 
@@ -28,6 +35,14 @@ _DEVICES: Final = Path("/sys/class/net")
 _TABLES: Final = Path("/proc/thread-self/net")
 _ATTRIBUTES: Final = ("flags", "mtu", "address")
 _RTNLGRP_IPV4_RULE: Final = 8
+# From linux/netfilter/nf_tables.h.
+_NEW_RULE: Final = 0xA06
+_DELETE_RULE: Final = 0xA08
+_END_OF_TRANSACTION: Final = 0xA0F
+_NFGENMSG_SIZE: Final = 4
+_RULE_TABLE: Final = 1
+_RULE_CHAIN: Final = 2
+_RULE_EXPRESSIONS: Final = 4
 #: Chain names in the kernel's messages, where a zero byte precedes and follows each name. Docker has
 #: per-network rules in one of the last four, depending on its version and `firewall-backend`.
 _CHAINS: Final = (
@@ -77,28 +92,60 @@ def receive_pending(events: socket.socket, limit: int | None = None) -> list[byt
 
 
 async def wait_for_change(events: socket.socket, on_any: Callable[[], None]) -> None:
-    """Return once a relevant chain has changed, or may have. Calls `on_any` after every firewall change."""
+    """Return once a relevant chain has changed, or may have. Calls `on_any` for less urgent changes too."""
     while True:
-        message = await receive_event(events)
+        datagram = await receive_firewall_change(events)
         on_any()
-        if not message or any(chain in message for chain in _CHAINS):
+        if not datagram or any(chain in datagram for chain in _CHAINS):
             return
 
 
+async def receive_firewall_change(events: socket.socket) -> bytes:
+    """Like `receive_event`, but skip changes that cannot affect our rules, as at each container's start."""
+    while True:
+        datagram = await receive_event(events)
+        if not datagram or not all(_is_harmless(kind, body) for kind, _, body in split_messages(datagram)):
+            return datagram
+
+
+def _is_harmless(kind: int, body: bytes) -> bool:
+    if kind not in (_NEW_RULE, _DELETE_RULE):
+        return kind == _END_OF_TRANSACTION
+    rule = read_attributes(body[_NFGENMSG_SIZE:])
+    if _RULE_EXPRESSIONS not in rule or any(chain in body for chain in _CHAINS):
+        return False
+    return (
+        read_text(rule.get(_RULE_TABLE)) in UNORDERED_TABLES or read_text(rule.get(_RULE_CHAIN)) == "DOCKER"
+    )
+
+
 def take_snapshot() -> tuple[object, ...]:
-    """Return a value that changes whenever devices, their settings, addresses or routes change."""
+    """Return a value that changes whenever devices, their settings, addresses or routes change.
+
+    It leaves out the ports of containers, which other tasks follow.
+    """
     ours = (_DEVICES / name for name in (BRIDGE, *AUTOMATIC.uplinks, TUNNEL_DEVICE))
     return (
-        socket.if_nameindex(),
+        [(index, name) for index, name in socket.if_nameindex() if not _leads_to_container(name)],
         [(_find_bridge(device), *(_read(device / name) for name in _ATTRIBUTES)) for device in ours],
         routes := _read(_TABLES / "route"),
         [_read(_DEVICES / device / "mtu") for device in _default_devices(routes)],
-        _read(_TABLES / "if_inet6"),
+        _read_ipv6_addresses(),
         _read_routing_rules(),
         _read_tunnel_routes(),
         has_br_netfilter(),
         [filters_bridges(ipv6=ipv6) for ipv6 in (False, True)],
     )
+
+
+def _leads_to_container(device: str) -> bool:
+    return device.startswith("veth") and not device.startswith(BRIDGE_VETH_PREFIX)
+
+
+def _read_ipv6_addresses() -> list[list[str]]:
+    with suppress(OSError):
+        return [row for row in read_rows(_TABLES / "if_inet6") if not _leads_to_container(row[-1])]
+    return []
 
 
 def _default_devices(routes: str) -> list[str]:

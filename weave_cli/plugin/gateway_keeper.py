@@ -43,7 +43,7 @@ from weave_cli.engine.gateway_settings import (
     read_options,
 )
 from weave_cli.engine.recovery import STARTS_LATER
-from weave_cli.host.changes import open_firewall_events, receive_event, receive_pending
+from weave_cli.host.changes import open_firewall_events, receive_firewall_change, receive_pending
 from weave_cli.host.firewall.gateway_isolation import ensure_isolation, remove_isolation
 from weave_cli.host.netlink.links import find_link
 from weave_cli.host.netlink.routes import read_uplink_mtu
@@ -133,7 +133,7 @@ class GatewayKeeper:
             while True:
                 if self._record.is_isolated_by_weave:
                     await self._isolate()
-                await receive_event(events)
+                await receive_firewall_change(events)
                 receive_pending(events)
 
     async def run(self) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
 
@@ -20,7 +20,15 @@ from weave_cli.daemon.tasks import in_thread
 from weave_cli.host.changes import receive_event, receive_pending
 from weave_cli.host.devices.bridge_ports import open_device_events, read_changed
 from weave_cli.host.devices.guest_mtu import find_larger_mtus, lower_mtu, raise_mtu
-from weave_cli.host.devices.port_mtus import is_container_port, list_guests
+from weave_cli.host.devices.port_mtus import (
+    find_port_network,
+    is_container_port,
+    list_guests,
+    read_network_mtu,
+)
+from weave_cli.host.netlink.interfaces import read_mtu
+from weave_cli.host.netlink.links import Link
+from weave_cli.net.networks import find_network
 
 log = logging.getLogger(__name__)
 
@@ -32,7 +40,7 @@ _MAX_RETRY_S: Final = 15.0
 
 
 async def keep_mtus(settings: Settings) -> None:
-    """Check all containers now, and again whenever one is connected or a bridge changes."""
+    """Check all containers now, and again whenever an event shows that one may have the wrong MTU."""
     keeper = _MtuKeeper(settings)
     backoff = Backoff(_MIN_RETRY_S, _MAX_RETRY_S)
     with open_device_events() as events:
@@ -48,15 +56,7 @@ async def keep_mtus(settings: Settings) -> None:
                 async with asyncio.timeout(retry_s):
                     is_due = False
                     while not is_due:
-                        received = [await receive_event(events), *receive_pending(events)]
-                        is_due = b"" in received or any(map(_is_relevant, received))
-
-
-def _is_relevant(event: bytes) -> bool:
-    return any(
-        device.kind == "bridge" or (device.is_guest and device.namespace is not None)
-        for device in read_changed(event)
-    )
+                        is_due = keeper.follow([await receive_event(events), *receive_pending(events)])
 
 
 class _MtuKeeper:
@@ -67,6 +67,28 @@ class _MtuKeeper:
         self._logged_errors: set[str] = set()
         #: The bridges that had smaller containers at the last check, with their MTUs.
         self._checked: set[tuple[int | None, int]] = set()
+        #: The MTU and the alias in the last event of each of our bridges. The alias has the containers' MTU.
+        self._bridges: dict[str, tuple[int, str]] = {}
+
+    def follow(self, datagrams: Collection[bytes]) -> bool:
+        """Take the kernel's events, and return whether the containers must be checked."""
+        if not all(datagrams):  # events were lost
+            self._bridges = {}
+            return True
+        devices = [device for datagram in datagrams for device in read_changed(datagram)]
+        has_changed = False
+        for device in devices:
+            if device.kind == "bridge" and find_network(device.name):
+                has_changed |= self._bridges.get(device.name) != (device.mtu, device.alias)
+                self._bridges[device.name] = device.mtu, device.alias
+        return has_changed or any(map(self._has_other_mtu, devices))
+
+    def _has_other_mtu(self, port: Link) -> bool:
+        if port.is_guest and port.namespace is not None and (network := find_port_network(port)):
+            with suppress(OSError):  # the bridge has just been removed
+                mtu = read_network_mtu(read_mtu(network.bridge))
+                return port.mtu > mtu or (port.mtu < mtu and (port.master, mtu) not in self._checked)
+        return False
 
     def lower_all(self) -> None:
         for larger in find_larger_mtus():

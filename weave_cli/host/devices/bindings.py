@@ -15,16 +15,18 @@ from typing import Final, NamedTuple
 from weave_cli.base.errors import UsageError
 from weave_cli.base.names import BRIDGE
 from weave_cli.host.devices.container_links import read_container_addresses
+from weave_cli.host.devices.port_mtus import find_port_network
 from weave_cli.host.netlink.endpoint_requests import set_alias
 from weave_cli.host.netlink.links import (
     Link,
     dump_addresses,
     dump_links,
     find_link,
+    find_link_by_index,
     find_peer_link,
     kernel_errors,
 )
-from weave_cli.host.netlink.netlink_socket import open_socket
+from weave_cli.host.netlink.netlink_socket import open_socket, read_index, split_messages
 from weave_cli.net.addresses import format_address, parse_any_address
 from weave_cli.net.networks import BRIDGE_PREFIX, EXPOSURE_PREFIX, Network, find_network
 
@@ -58,16 +60,17 @@ def record_bindings(port: str, mac: str, addresses: Iterable[int]) -> None:
         set_alias(port, alias)
 
 
-def list_bindings() -> set[Binding]:
-    """Return the bindings of running containers and of `weave expose`. Raises OSError."""
-    links = {link.index: link for link in dump_links()}
-    own_addresses = dump_addresses(with_ipv6=True)
+def list_bindings(indices: Iterable[int] | None = None) -> set[Binding]:
+    """Return the bindings of running containers and of `weave expose`, on these devices or on all.
+
+    Raises HostError or OSError.
+    """
     bindings = set()
-    for link in links.values():
+    for link in dump_links() if indices is None else filter(None, map(find_link_by_index, indices)):
         if network := _find_exposed_network(link):
             mac = link.mac
-            addresses = [cidr.address for cidr in own_addresses.get(link.index, ())]
-        elif link.master in links and (network := find_network(links[link.master].name)) and link.has_carrier:
+            addresses = [cidr.address for cidr in dump_addresses(with_ipv6=True).get(link.index, ())]
+        elif link.has_carrier and (network := find_port_network(link)):
             mac, addresses = parse_alias(link.alias)
         else:
             continue
@@ -98,16 +101,16 @@ def is_current(binding: Binding) -> bool:
 
 @contextmanager
 def open_binding_events() -> Iterator[socket.socket]:
-    """Open a non-blocking socket whose datagrams `may_change_bindings` checks. Raises OSError."""
+    """Open a non-blocking socket whose datagrams `read_rebound` parses. Raises OSError."""
     with open_socket() as events:
         events.setblocking(False)
         events.bind((0, _RTMGRP_LINK | _RTMGRP_IPV4_IFADDR))
         yield events
 
 
-def may_change_bindings(datagram: bytes) -> bool:
-    """Whether an event has one of our aliases or device names. An empty one means that events were lost."""
-    return not datagram or BRIDGE.encode() in datagram
+def read_rebound(datagram: bytes) -> set[int]:
+    """Return the indices of the devices whose events have one of our aliases or device names."""
+    return {read_index(body) for _, _, body in split_messages(datagram) if BRIDGE.encode() in body}
 
 
 def _find_exposed_network(link: Link) -> Network | None:

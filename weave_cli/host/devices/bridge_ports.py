@@ -20,13 +20,12 @@ from weave_cli.base.names import BRIDGE, TUNNEL_DEVICE
 from weave_cli.base.settings import MIN_KERNEL_VERSION
 from weave_cli.host.devices.bridge import get_bridge
 from weave_cli.host.devices.port_guard import ISOLATED, guard_port, has_flag
-from weave_cli.host.devices.port_mtus import is_container_port
+from weave_cli.host.devices.port_mtus import find_port_network, is_container_port
 from weave_cli.host.firewall.iptables import has_br_netfilter
 from weave_cli.host.netlink.endpoint_requests import PortOption, set_port
 from weave_cli.host.netlink.interfaces import read_mtu, set_mtu
 from weave_cli.host.netlink.links import Link, find_link, get_link, kernel_errors, list_links, parse_link
 from weave_cli.host.netlink.netlink_socket import NEWLINK, open_events, split_messages
-from weave_cli.net.networks import find_network
 from weave_cli.net.overlays import VXLAN_OVERHEAD
 
 _RTNLGRP_LINK: Final = 1
@@ -120,16 +119,22 @@ def read_changed(datagram: bytes) -> list[Link]:
     return [parse_link(body) for kind, _, body in split_messages(datagram) if kind == NEWLINK]
 
 
+def is_larger_guest(device: Link, mtu: int) -> bool:
+    """Whether a device is a guest of one of our bridges that may send packets above the network's MTU."""
+    return device.is_guest and largest_packet(device) > mtu and find_port_network(device) is not None
+
+
 def adjust_mtus(device: Link, mtu: int) -> None:
     """Correct MTUs after a device has changed. `mtu` is the network's MTU. Raises HostError or OSError."""
     if device.name == BRIDGE and device.mtu != mtu:
         # Docker 26 and later sets the MTU of the bridge given in --bridge, and new containers would inherit
         # it.
         set_mtu(BRIDGE, find_bridge_mtu(BRIDGE, mtu))
-    elif device.is_guest and (network := find_network(socket.if_indextoname(device.master or 0))):
+    elif device.is_guest and (network := find_port_network(device)):
         for port in network.uplinks:
-            if find_link(port) and read_mtu(port) < largest_packet(device):
-                set_mtu(port, largest_packet(device))
+            with suppress(OSError):  # not every host has each uplink
+                if read_mtu(port) < largest_packet(device):
+                    set_mtu(port, largest_packet(device))
         if device.mtu <= mtu:  # it may have been the last larger guest
             _lower_mtu(network.bridge, mtu, lambda _: find_bridge_mtu(network.bridge, mtu))
             _lower_mtu(TUNNEL_DEVICE, mtu + VXLAN_OVERHEAD, partial(find_tunnel_mtu, mtu))
@@ -137,5 +142,6 @@ def adjust_mtus(device: Link, mtu: int) -> None:
 
 def _lower_mtu(name: str, usual: int, find_needed: Callable[[int], int]) -> None:
     """Lower a device that is above its usual MTU. `find_needed` gets its current MTU."""
-    if (link := find_link(name)) and link.mtu > usual and (needed := find_needed(link.mtu)) < link.mtu:
-        set_mtu(name, needed)
+    with suppress(OSError):  # the device does not exist
+        if (current := read_mtu(name)) > usual and (needed := find_needed(current)) < current:
+            set_mtu(name, needed)

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import socket
 from contextlib import suppress
 from typing import Final
 
 from weave_cli.base.errors import HostError
 from weave_cli.base.names import BRIDGE, HOST_LINK_PREFIX
 from weave_cli.host.netlink.links import Link, dump_links, get_link
-from weave_cli.net.networks import find_network
+from weave_cli.net.networks import Network, find_network
 
 #: The alias of the bridge `weave` is this, followed by the MTU of new containers on all networks.
 MTU_ALIAS: Final = "container MTU "
@@ -30,6 +31,13 @@ def read_network_mtu(bridge_mtu: int) -> int:
 def is_container_port(name: str) -> bool:
     """Whether weave created this port for a container, with the MTU that the bridge had then."""
     return name.startswith(_CONTAINER_PORTS)
+
+
+def find_port_network(port: Link) -> Network | None:
+    """Return the network of the bridge that a device is a port of; None if that is not one of ours."""
+    with suppress(OSError):  # it is in no bridge, or that has just been removed
+        return find_network(socket.if_indextoname(port.master or 0))
+    return None
 
 
 def list_guests() -> list[tuple[Link, int]]:

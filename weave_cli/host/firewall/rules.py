@@ -21,6 +21,8 @@ FILTER = "filter"
 MANGLE = "mangle"
 NAT = "nat"
 RAW = "raw"
+#: Our jumps in these tables may be anywhere among the rules of other programs.
+UNORDERED_TABLES: Final = (NAT, RAW)
 
 RULES: Final = """
 *filter

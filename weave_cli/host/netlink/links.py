@@ -144,6 +144,13 @@ def find_link(name: str) -> Link | None:
     return link
 
 
+def find_link_by_index(index: int) -> Link | None:
+    link = None
+    with kernel_errors(f"read network device {index}", {errno.ENODEV: None}):
+        link = parse_link(request(GETLINK, LINK.pack(0, 0, index, 0, 0)))
+    return link
+
+
 def find_peer_link(link: Link) -> Link | None:
     """Return the other end of a veth pair; None unless it is in another namespace that can be read."""
     peer = None

@@ -195,6 +195,11 @@ def split_attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
         start += max(length + -length % 4, _ATTRIBUTE.size)
 
 
+def read_index(body: bytes) -> int:
+    """Decode only the device's index in a message about a device or an address."""
+    return read_number(body[4:8])
+
+
 def read_number(data: bytes | None) -> int:
     """Decode the leading integer of up to 32 bits; 0 for a missing attribute."""
     return int.from_bytes((data or b"")[:4], sys.byteorder, signed=True)

@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
+import socket
 from collections.abc import Callable
 from contextlib import closing
 from typing import Final
@@ -25,8 +26,8 @@ from weave_cli.host.devices.bindings import (
     Binding,
     is_current,
     list_bindings,
-    may_change_bindings,
     open_binding_events,
+    read_rebound,
 )
 from weave_cli.net.addresses import format_address, is_address6
 from weave_cli.net.ipv6 import find_ipv4
@@ -34,7 +35,7 @@ from weave_cli.router.datapath.announcements import AnnouncementSchedule
 
 log = logging.getLogger(__name__)
 
-#: A container's start causes several events, and each reading lists all devices.
+#: A container's start causes several events.
 _COLLECT_S: Final = 0.5
 #: Longer than a round trip between continents.
 _PROBE_S: Final = 0.5
@@ -90,15 +91,14 @@ class Announcer:
 
     async def _follow_bindings(self) -> None:
         with open_binding_events() as events:
+            bindings = await asyncio.to_thread(list_bindings)
             while True:
-                bindings = await asyncio.to_thread(list_bindings)
                 self._shared &= {binding.address for binding in bindings}
                 self._schedule.set_bindings(bindings, self._clock())
                 self._changed.set()
-                while not may_change_bindings(await receive_event(events)):
-                    pass
-                await asyncio.sleep(_COLLECT_S)
-                receive_pending(events)
+                changed = await _wait_for_rebound(events)
+                kept = {binding for binding in bindings if changed and binding.ifindex not in changed}
+                bindings = kept | await asyncio.to_thread(list_bindings, changed)
 
     async def _send_forever(self) -> None:
         with closing(UplinkAnnouncer()) as announcer:
@@ -137,6 +137,16 @@ class Announcer:
     def _do_probes_arrive(self) -> bool:
         """Without a peer, an announcement could wait in the TAP device until the first one is connected."""
         return bool(self._reachable) and self._clock() >= self._peer_arrived_at + _SETTLE_S
+
+
+async def _wait_for_rebound(events: socket.socket) -> set[int] | None:
+    """Return the indices of the devices whose bindings may have changed; None if events were lost."""
+    first = await receive_event(events)
+    while first and not read_rebound(first):
+        first = await receive_event(events)
+    await asyncio.sleep(_COLLECT_S)
+    datagrams = [first, *receive_pending(events)]
+    return set[int]().union(*map(read_rebound, datagrams)) if all(datagrams) else None
 
 
 def _send_if_current(announcer: UplinkAnnouncer, binding: Binding) -> None:

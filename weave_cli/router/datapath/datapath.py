@@ -17,7 +17,7 @@ from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.network import HostNetwork, release_ports
 from weave_cli.net.networks import AUTOMATIC, Network
 from weave_cli.router.datapath.filter_upkeep import FilterUpkeep
-from weave_cli.router.datapath.host_upkeep import HostUpkeep, follow_guest_mtus
+from weave_cli.router.datapath.host_upkeep import HostUpkeep
 from weave_cli.router.datapath.isolated_networks import IsolatedNetworkManager
 from weave_cli.router.datapath.overlay.interface import PORT_FEATURE
 from weave_cli.router.datapath.overlay_connections import OverlayConnections
@@ -133,7 +133,7 @@ class DataPath:
         reset = self.connections.kernel.reset_peers
         self._repair_tasks = (
             supervise("host network", lambda: self.upkeep.repair_forever(self.connections.resume)),
-            supervise("MTU of uplinks", lambda: follow_guest_mtus(lambda: self.mtu)),
+            supervise("MTU of uplinks", self.upkeep.follow_guest_mtus),
             supervise("bridge ports", self._ports.run),
             supervise("removed tc filters", self.filters.follow_removals),
             supervise("tc filters", self.filters.repair_forever),

@@ -21,7 +21,7 @@ from weave_cli.host.changes import (
     wait_for_change,
 )
 from weave_cli.host.devices.bridge import announce_exposed
-from weave_cli.host.devices.bridge_ports import adjust_mtus, open_device_events, read_changed
+from weave_cli.host.devices.bridge_ports import adjust_mtus, is_larger_guest, open_device_events, read_changed
 from weave_cli.host.firewall.facts import Exposure, FirewallFacts, IsolatedExposure
 from weave_cli.host.firewall.iptables import has_legacy_tables
 from weave_cli.host.netlink.ip_sockets import has_ipv6
@@ -174,9 +174,24 @@ class HostUpkeep:
                 if events is None or has_legacy_tables():
                     self._force_full_check()  # firewall rules may change without an event
 
+    async def follow_guest_mtus(self) -> None:
+        """Adjust the uplinks as soon as a guest's MTU exceeds the bridge's, or no longer does. Runs forever.
+
+        A full check catches up on lost events, and lowers the uplinks after a larger guest has left.
+        """
+        with open_device_events() as events:
+            while True:
+                datagram = await receive_event(events)
+                devices = read_changed(datagram)
+                for device in devices:
+                    with suppress(HostError, OSError):  # the device was just removed
+                        adjust_mtus(device, self.network.mtu)
+                if not datagram or any(is_larger_guest(device, self.network.mtu) for device in devices):
+                    self._force_full_check()
+
     def _force_full_check(self) -> None:
         """Make the next check a full one, even if no change is visible."""
-        self._checked = ()
+        self._full_check_at = 0.0
 
     async def _check(self, on_recreated: Callable[[HostNetwork], Awaitable[None]]) -> None:
         try:
@@ -186,10 +201,10 @@ class HostUpkeep:
             if snapshot == self._checked and now < self._full_check_at and not self._has_lost_guard():
                 ensure_sysctls()
                 return
-            self._force_full_check()
+            self._checked = ()
+            self._full_check_at = now + _FULL_INTERVAL_S  # first, because an event may ask for another
             await self.repair(on_recreated)
             self._checked = snapshot
-            self._full_check_at = now + _FULL_INTERVAL_S
             self._last_error = None
         except (HostError, OSError) as error:
             # Log once, but keep retrying: the cause may go away.
@@ -230,7 +245,7 @@ async def _wait(
     """Wait for the polling interval, or until another program changes firewall or routing rules.
 
     firewalld removes all rules when it reloads; Docker and VPNs insert theirs before ours.
-    `on_firewall_change` is called after each firewall change.
+    `on_firewall_change` is called after each change that may concern our rules.
     """
     if events is None:
         await asyncio.sleep(UPKEEP_INTERVAL_S)
@@ -245,18 +260,6 @@ async def _wait(
             finally:
                 await cancel(*waiting)
             await asyncio.sleep(_DEBOUNCE_S)
-
-
-async def follow_guest_mtus(mtu: Callable[[], int]) -> None:
-    """Adjust the uplinks as soon as a guest's MTU exceeds the bridge's, or no longer does. Runs forever.
-
-    `ensure_network` catches up on lost events. `mtu` returns the bridge's MTU.
-    """
-    with open_device_events() as events:
-        while True:
-            for device in read_changed(await receive_event(events)):
-                with suppress(HostError, OSError):  # the device was just removed
-                    adjust_mtus(device, mtu())
 
 
 def _indices(network: HostNetwork) -> tuple[int | None, ...]:

@@ -18,8 +18,8 @@ from weave_cli.host.devices.bridge_ports import open_device_events
 from weave_cli.host.devices.port_guard import HAIRPIN, ISOLATED, guard_port, is_guarded, set_flags
 from weave_cli.host.devices.wanted_ports import FLAG_NAMES, WantedPorts
 from weave_cli.host.netlink.endpoint_requests import PortOption
-from weave_cli.host.netlink.links import Link, find_link, list_links, parse_link
-from weave_cli.host.netlink.netlink_socket import split_messages
+from weave_cli.host.netlink.links import Link, find_link_by_index, list_links
+from weave_cli.host.netlink.netlink_socket import read_index, split_messages
 
 log = logging.getLogger(__name__)
 
@@ -68,10 +68,15 @@ class PortUpkeep:
         else:  # at startup, or after lost events
             self._links = {link.index: link for link in list_links()}
             changed = set(self._links)
-        wanted = WantedPorts(self._links.values())
-        # A container's port on docker_gwbridge depends on its other ports.
+        # A container's port on docker_gwbridge depends on its other ports, but on no other container's.
         namespaces = {self._links[index].namespace for index in changed} - {None}
-        for port in self._links.values():
+        links = [
+            link
+            for link in self._links.values()
+            if link.namespace is None or link.namespace in namespaces or not link.master
+        ]
+        wanted = WantedPorts(links)
+        for port in links:
             is_affected = port.index in changed or port.namespace in namespaces
             if is_affected and (flags := wanted.find_wrong_flags(port)):
                 is_ours = wanted.is_in_our_bridge(port)
@@ -82,14 +87,12 @@ class PortUpkeep:
         return wanted.list_detached()
 
     def _read_changed(self, datagrams: list[bytes]) -> set[int]:
-        events = (parse_link(body) for datagram in datagrams for _, _, body in split_messages(datagram))
-        changed = set()
+        changed = {read_index(body) for datagram in datagrams for _, _, body in split_messages(datagram)}
         # Events may be stale, and those from the bridge lack the port's options.
-        for index, name in {event.index: event.name for event in events}.items():
+        for index in changed:
             self._links.pop(index, None)
-            if link := find_link(name):
-                self._links[link.index] = link
-                changed.add(link.index)
+            if link := find_link_by_index(index):
+                self._links[index] = link
         return changed & self._links.keys()
 
 

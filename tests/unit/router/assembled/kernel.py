@@ -131,9 +131,9 @@ class Kernel:
 
     def add_binding(self, binding):
         self.bindings.add(binding)
-        self._binding_events.send(BRIDGE.encode())
+        self._binding_events.send(b"")  # as if events were lost
 
-    def list_bindings(self):
+    def list_bindings(self, indices=None):
         return set(self.bindings)
 
     def is_current(self, binding):

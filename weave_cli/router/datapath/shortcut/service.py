@@ -103,6 +103,8 @@ class Shortcut:
                     changed = [link for datagram in datagrams for link in read_changed(datagram)]
                     self._start_samplers(changed if is_complete else await self._call(list_links))
                 datagrams = [await receive_event(events), *receive_pending(events)]
+                while not (self._is_filtered or len(self._cache)):  # no flow exists, and none is being added
+                    datagrams = [await receive_event(events), *receive_pending(events)]
 
     async def _follow_firewall(self) -> None:
         with ExitStack() as stack:
