@@ -315,7 +315,6 @@ async def test_three_silent_paths_switch_all_to_the_shortest_interval(
         wanted[overlay.neighbour.conn_id] = seconds
 
     monkeypatch.setattr(VxlanConnection, "request_interval", record)
-    monkeypatch.setattr(VxlanConnection, "has_worked", True)
     paths = vxlan_paths.VxlanPaths(
         PeerName(99), rng=random.Random(0), on_event=lambda conn_id, event: None, latency=Latency()
     )
@@ -329,6 +328,7 @@ async def test_three_silent_paths_switch_all_to_the_shortest_interval(
     paths.set_relays(frozenset({PeerName(7)}))
     assert wanted[7] == 5
     for number in range(3):
+        paths.overlays[number].has_worked = True
         paths._handle_event(number, Held("no heartbeats"))
     await until(lambda: set(wanted.values()) == {5})
     paths.close()

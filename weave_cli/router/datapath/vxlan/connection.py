@@ -1,17 +1,23 @@
 """The heartbeat state machine that decides whether the VXLAN path to one neighbour works. No I/O.
 
-A path is established when one of our heartbeats was acknowledged over TCP and one of the peer's has arrived.
-A path that does not work, or goes silent, is held, and another overlay takes over. Heartbeats continue at a
-lower rate, so the path is used again soon after the port is opened.
+Both ends send heartbeats over the path, and acknowledge them over TCP. So the neighbour's heartbeat proves
+one direction, and its acknowledgement of ours the other. Unless both are recent, the path is held: another
+overlay takes over, and slow heartbeats continue, so that the path is used again soon after a port is opened.
 
-On a working path, heartbeats of the overlay's MTU detect a path MTU black hole (path_mtu.py). If there is one
-in either direction, both ends stop using the path; otherwise the frames of one end would teach the other's
-kernel to reply over it.
+    state       when                                                  next state   event
+    NEW         `start` is called                                     STARTING
+    STARTING    both directions are proven                            WORKING      Established
+                ESTABLISH_TIMEOUT_S has passed                        HELD         Held
+    WORKING     a direction is silent, or path_check.py finds loss    HELD         Held
+    HELD        both directions are proven again                      PROBATION
+    PROBATION   a proof arrives, but shows a gap                      HELD
+                both directions have worked for PROBATION_S           WORKING      Established
+
+On a working path, heartbeats of the overlay's MTU detect a black hole (path_mtu.py). While either direction
+has one, the path stays WORKING, but both ends report BlackHole instead of Established and stop using it.
+Otherwise the frames of one end would teach the other's kernel to reply over it.
 
 Each end announces its preferred interval (overlay/heartbeat_pace.py), and both use the shorter one.
-
-The end that starts first replies immediately to the other's first heartbeat. So initial heartbeats need not
-be frequent, and hundreds of connections can start together.
 """
 
 from __future__ import annotations
@@ -20,6 +26,7 @@ import logging
 import random
 from collections import deque
 from dataclasses import dataclass
+from enum import Enum, auto
 from typing import Final
 
 from weave_cli.base.backoff import Backoff
@@ -71,6 +78,15 @@ PROBATION_INTERVAL_S: Final = 1.0
 PROBATION_S: Final = 3.0
 #: While large heartbeats are being lost for a reason that is not known yet.
 SUSPECT_INTERVAL_S: Final = 1.0
+_NEVER: Final = float("-inf")
+
+
+class _State(Enum):
+    NEW = auto()
+    STARTING = auto()
+    WORKING = auto()
+    HELD = auto()
+    PROBATION = auto()
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,16 +113,19 @@ class VxlanConnection:
         overlay: str = VXLAN,
         latency: Latency | None = None,
     ) -> None:
-        """Prepare to test the path to a neighbour.
-
-        If `overlay` is `wireguard`, VXLAN runs in the tunnel and `neighbour` is the WireGuard endpoint.
-        """
+        """With the overlay `wireguard`, VXLAN runs in the tunnel and `neighbour` is its endpoint."""
         self.neighbour = neighbour
         self._overlay = overlay
         self._us = us
         self._rng = rng
         self._events: deque[VxlanEvent] = deque()
         self._latency = latency or Latency()
+        self._state = _State.NEW
+        self.has_worked = False
+        #: When the path was started or last left WORKING, and when its last probation began.
+        self._unused_since = self._probation_since = _NEVER
+        #: The last proof of each direction: the neighbour's small heartbeat, and its acknowledgement of ours.
+        self._heard_at = self._acknowledged_at = _NEVER
         self._number = 0
         #: Number and send time of each heartbeat since the last acknowledgement.
         self._unacknowledged: deque[tuple[int, float]] = deque(maxlen=32)
@@ -115,23 +134,18 @@ class VxlanConnection:
         self._wanted_s = self._ours_s = self._theirs_s = MIN_INTERVAL_S
         self._not_held_before = 0.0
         self._was_stalled = False
-        self._started_at: float | None = None
-        self._next_heartbeat: float | None = None
-        self._sent_at = 0.0
-        self._heard_at: float | None = None
-        self._acknowledged_at: float | None = None
+        self._next_heartbeat = float("inf")
+        self._sent_at = _NEVER
         self._monitor = PathMtuMonitor(heartbeat_interval_s=MIN_INTERVAL_S)
         self._mtu_status = PathMtuStatus(neighbour, mtu, self._monitor)
         self._send_error: str | None = None
         #: The reason of the last BlackHole event; empty after Established.
         self._reported_reason = ""
-        self._established_at: float | None = None
-        self._held_at: float | None = None
-        self._good_since: float | None = None
 
     def start(self, now: float) -> None:
         """Send the first heartbeat; the kernel must have the forwarding entry by now."""
-        self._started_at = now
+        self._state = _State.STARTING
+        self._unused_since = now
         self._send_heartbeat(now)
 
     def request_interval(self, seconds: int, now: float) -> None:
@@ -165,10 +179,10 @@ class VxlanConnection:
         self._events.append(ControlReady(SUB_TAG_ACKNOWLEDGED, encode_acknowledgement(heartbeat)))
         if heartbeat.kind is not HeartbeatKind.PLAIN:
             return
-        is_first = self._heard_at is None
+        is_first_proof = self._heard_at == self._acknowledged_at == _NEVER
         self._heard_at = now
-        if is_first and self._acknowledged_at is None and self._started_at is not None:
-            # The other end may not have been ready for our first heartbeats.
+        if is_first_proof and self._state is not _State.NEW:
+            # The other end may not have been ready so far. Replying now lets initial heartbeats be rare.
             if now - self._sent_at >= (timeout_s := self._latency.stretch(FIRST_ACK_TIMEOUT_S)):
                 self._send_heartbeat(now)
             else:
@@ -223,20 +237,15 @@ class VxlanConnection:
 
     def next_wake(self) -> float | None:
         """When to call on_wake; None before the start."""
-        if self._next_heartbeat is None:
-            return None
-        return (
-            self._next_heartbeat if self._held_at is not None else min(self._next_heartbeat, self._deadline)
-        )
+        return None if self._state is _State.NEW else min(self._next_heartbeat, self._deadline)
 
     def on_wake(self, now: float) -> None:
-        if self._next_heartbeat is None:
+        if (wake := self.next_wake()) is None:
             return
-        wake = self.next_wake()
-        if wake is not None and now - wake > _LATE_S and not self._was_stalled:
+        if now - wake > _LATE_S and not self._was_stalled:
             self._was_stalled = True
             self._not_held_before = now + GRACE_S
-        if self._held_at is None and now >= self._deadline:
+        if now >= self._deadline:
             self._hold(now)
         elif now >= self._next_heartbeat:
             self._send_heartbeat(now)
@@ -256,11 +265,7 @@ class VxlanConnection:
 
     @property
     def is_working(self) -> bool:
-        return self._established_at is not None and self._held_at is None
-
-    @property
-    def has_worked(self) -> bool:
-        return self._established_at is not None
+        return self._state is _State.WORKING
 
     @property
     def has_black_hole(self) -> bool:
@@ -270,16 +275,18 @@ class VxlanConnection:
     @property
     def _deadline(self) -> float:
         """When the path is held unless it works before then."""
-        limit_s = self._silence_s if self.has_worked else ESTABLISH_TIMEOUT_S
-        return max(self._good_at + limit_s + 4 * self._latency.seconds, self._not_held_before)
+        if self._state is _State.STARTING:
+            overdue_at = self._unused_since + ESTABLISH_TIMEOUT_S
+        elif self._state is _State.WORKING:
+            overdue_at = self._proven_at + self._silence_s
+        else:
+            return float("inf")
+        return max(overdue_at + 4 * self._latency.seconds, self._not_held_before)
 
     @property
-    def _good_at(self) -> float:
-        """When both directions last worked, or the start time if they never have."""
-        started = self._started_at or 0.0
-        return (
-            min(self._heard_at or started, self._acknowledged_at or started) if self.has_worked else started
-        )
+    def _proven_at(self) -> float:
+        """When both directions last worked."""
+        return min(self._heard_at, self._acknowledged_at)
 
     @property
     def _interval_s(self) -> int:
@@ -318,14 +325,14 @@ class VxlanConnection:
         if self.is_working and not self._unacknowledged:
             self._send_large(now)
         self._unacknowledged.append((self._number, now))
-        if self._held_at is not None:
-            interval_s = (
-                PROBATION_INTERVAL_S if self._worked_recently(now) else self._add_jitter(HELD_INTERVAL_S)
-            )
-        elif self._established_at is not None:
-            interval_s = RETRY_INTERVAL_S
-        else:
+        if self._state is _State.STARTING:
             interval_s = self._first_intervals.take()
+        elif self._state is _State.WORKING:
+            interval_s = RETRY_INTERVAL_S  # until the acknowledgement reschedules it
+        elif self._worked_recently(now):
+            interval_s = PROBATION_INTERVAL_S
+        else:
+            interval_s = self._add_jitter(HELD_INTERVAL_S)
         self._next_heartbeat = now + self._latency.stretch(interval_s)
 
     def _send_large(self, now: float) -> None:
@@ -343,15 +350,23 @@ class VxlanConnection:
         self._events.append(HeartbeatReady(kind, encode_heartbeat(heartbeat, size)))
 
     def _update_state(self, now: float) -> None:
-        """Update the state after a heartbeat or acknowledgement has arrived."""
-        if self._held_at is not None:
-            self._probe_held(now)
-        elif self._established_at is None and None not in (self._heard_at, self._acknowledged_at):
-            self._establish(now)
+        """Make the transition that a heartbeat or an acknowledgement causes, if any."""
+        match self._state:
+            case _State.STARTING if self._proven_at != _NEVER:
+                self._establish(now)
+            case _State.HELD if self._worked_recently(now):
+                self._state = _State.PROBATION
+                self._probation_since = now
+                self._next_heartbeat = min(self._next_heartbeat, now + PROBATION_INTERVAL_S)
+            case _State.PROBATION if not self._worked_recently(now):
+                self._state = _State.HELD
+            case _State.PROBATION if self._proven_at - self._probation_since >= PROBATION_S:
+                self._establish(now)
 
     def _establish(self, now: float) -> None:
-        self._established_at = now
-        self._held_at = self._good_since = self._send_error = None
+        self._state = _State.WORKING
+        self.has_worked = True
+        self._send_error = None
         self._unacknowledged.clear()
         self._announce_interval(now)
         self._schedule_heartbeat(now)
@@ -361,39 +376,25 @@ class VxlanConnection:
     def _hold(self, now: float, reason: str = "") -> None:
         reason = reason or reasons.describe_silence(
             self.neighbour,
-            silence_s=now - self._good_at,
-            heard_ago_s=None if self._heard_at is None else now - self._heard_at,
+            silence_s=now - (self._proven_at if self.is_working else self._unused_since),
+            heard_ago_s=now - self._heard_at,
             error=self._send_error,
         )
         self._events.append(Held(reason))
-        self._held_at = now
-        self._good_since = None
+        self._state = _State.HELD
+        self._unused_since = now
         self._monitor.on_silence()
         self._announce_interval(now)
         self._next_heartbeat = now + self._add_jitter(HELD_INTERVAL_S)
 
-    def _probe_held(self, now: float) -> None:
-        """Put a held path back into use once both directions have worked for a while."""
-        if not self._worked_recently(now):
-            self._good_since = None
-        elif self._good_since is None:
-            self._good_since = now
-            assert self._next_heartbeat is not None, "a held path has been started"
-            self._next_heartbeat = min(self._next_heartbeat, now + PROBATION_INTERVAL_S)
-        elif min(self._heard_at or 0, self._acknowledged_at or 0) - self._good_since >= PROBATION_S:
-            self._establish(now)
-
     def _worked_recently(self, now: float) -> bool:
         """Whether a held path worked recently in both directions, given its slow heartbeats."""
-        if self._heard_at is None or self._acknowledged_at is None or self._held_at is None:
-            return False
-        last = min(self._heard_at, self._acknowledged_at)
-        if self._good_since is None:
-            return last > self._held_at and now - last < 1.5 * HELD_INTERVAL_S
+        if self._state is _State.HELD:
+            return self._proven_at > self._unused_since and now - self._proven_at < 1.5 * HELD_INTERVAL_S
         # The neighbour may have left its probation before us, and be back at the usual interval.
         is_heard = now - self._heard_at < 1.5 * HELD_INTERVAL_S
         limit_s = 2.5 * self._latency.stretch(PROBATION_INTERVAL_S)
-        return is_heard and now - max(self._acknowledged_at, self._good_since) < limit_s
+        return is_heard and now - max(self._acknowledged_at, self._probation_since) < limit_s
 
     def _schedule_heartbeat(self, now: float) -> None:
         """Schedule the next heartbeat of a working path."""

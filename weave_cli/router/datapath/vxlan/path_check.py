@@ -53,7 +53,7 @@ class CheckedConnection(VxlanConnection):
             self._receive_reply(body, now)
         elif sub_tag == SUB_TAG_HELD:
             if self.is_working:
-                self._hold(now, reasons.describe_loss(self.neighbour, now - (self._heard_at or now)))
+                self._hold(now, reasons.describe_loss(self.neighbour, now - self._heard_at))
         else:
             super().receive_control(sub_tag, body, now)
             if not self._unacknowledged:

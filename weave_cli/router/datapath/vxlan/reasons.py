@@ -41,15 +41,13 @@ def find_obstacle(
     return None
 
 
-def describe_silence(
-    neighbour: Neighbour, *, silence_s: float, heard_ago_s: float | None, error: str | None
-) -> str:
+def describe_silence(neighbour: Neighbour, *, silence_s: float, heard_ago_s: float, error: str | None) -> str:
     """Why a path is held: the direction in which heartbeats are lost, and what to check.
 
     `silence_s` is the time since both directions worked, `heard_ago_s` the age of the neighbour's last
-    heartbeat, and `error` the last network error for one of ours.
+    heartbeat (infinite if there was none), and `error` the last network error for one of ours.
     """
-    is_outbound = heard_ago_s is not None and heard_ago_s < max(silence_s - 4, silence_s / 2)
+    is_outbound = heard_ago_s < max(silence_s - 4, silence_s / 2)
     return describe_loss(neighbour, silence_s, error, is_outbound=is_outbound)
 
 

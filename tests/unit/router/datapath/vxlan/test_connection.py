@@ -354,7 +354,7 @@ def test_overloaded_router_does_not_check_all_paths() -> None:
 def test_a_long_interval_allows_for_a_longer_delay() -> None:
     pair = slow_pair()
     pair.loses = lambda now, sender, kind: True
-    heard_at = min(end._good_at for end in pair.ends.values()) - START
+    heard_at = min(end._proven_at for end in pair.ends.values()) - START
     pair.run_until(heard_at + 65)
     assert all(end.is_working for end in pair.ends.values())
 
