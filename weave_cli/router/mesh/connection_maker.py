@@ -17,7 +17,7 @@ from weave_cli.base.connection_failures import Failure
 from weave_cli.base.host_port import host_of
 from weave_cli.base.names import UNKNOWN_PEER, PeerName
 from weave_cli.router.mesh.candidates import Candidate, Candidates
-from weave_cli.router.mesh.dial_schedule import Targets
+from weave_cli.router.mesh.dial_schedule import DialPlan, Targets
 from weave_cli.router.mesh.direct_targets import DirectTargets
 from weave_cli.router.mesh.local_peer import LocalPeer
 from weave_cli.router.mesh.peers import Peer, PeerTable
@@ -147,18 +147,20 @@ class ConnectionMaker:
         deferred |= self.direct.list_later_addresses()
         missing = self._count_missing()
         self.expect_hosts(len(self._peers))
-        self.schedule.urgent = self._list_urgent(wanted, direct)
-        return self.schedule.due(
-            wanted,
-            direct,
-            lambda name: self._local_peer.connection_to(name) is not None and name not in self.silent,
-            now,
-            deferred,
-            paused_until=self._find_pause(missing, now),
-            missing=missing,
-            fallbacks=self.direct.list_fallbacks(),
+        plan = DialPlan(
+            wanted=wanted,
+            direct=direct,
+            deferred=deferred,
             preferred=self.direct.list_preferred(named),
+            urgent=self._list_urgent(wanted, direct),
+            fallbacks=self.direct.list_fallbacks(),
+            paused_until=self._find_pause(missing, now),
+            missing_connections=missing,
         )
+        return self.schedule.due(plan, self._is_connected, now)
+
+    def _is_connected(self, name: PeerName) -> bool:
+        return self._local_peer.connection_to(name) is not None and name not in self.silent
 
     def _list_wanted(self) -> dict[str, PeerName]:
         """Map the addresses to dial to the peers expected there; UNKNOWN_PEER for direct targets."""

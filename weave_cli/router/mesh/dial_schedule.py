@@ -1,15 +1,19 @@
 """Known addresses, and when to dial each of them next (docs/protocol/mesh.md#dialing).
 
-Four rules go beyond those of Go routers:
+No I/O. connection_maker.py passes a `DialPlan` to `due`, and the node reports the result of each attempt.
+Failures back off, and only a few addresses are dialled at a time (dial_pace.py). An address is redundant
+while its peer is connected through another one: dialling it would create a duplicate connection.
 
-- Only a few addresses are dialled at a time (dial_pace.py).
-- A target whose peer is already connected through another address is not dialled, as that would create a
-  duplicate connection. The exception is a direct address while the peer is connected through a discovered
-  one.
-- A name's IPv6 address is dialled shortly after each attempt at its IPv4 address. This follows RFC 8305 but
-  prefers IPv4, so that a mesh keeps its address family and MTU when names get AAAA records.
-- Of two peers that discover each other, only the one with the higher name dials immediately. Otherwise each
-  pair in a forming mesh would connect twice.
+    state        when                                               next state
+    (unknown)    the plan wants it                                  WAITING
+    WAITING      its time has come (never after `give_up`)          ATTEMPTING
+                 it is not wanted, or redundant and not preferred   SUSPENDED
+    SUSPENDED    neither of these holds any more                    WAITING
+    ATTEMPTING   `connected`                                        CONNECTED
+                 `failed` or `refused`                              WAITING, for a growing interval
+    CONNECTED    `ended`                                            WAITING; due at once if it was stable
+
+Instead of being suspended, an address that is not wanted is forgotten, unless the user specified it.
 """
 
 from __future__ import annotations
@@ -104,6 +108,27 @@ class TargetStatus:
     since: float = field(default=0.0, compare=False)
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DialPlan:
+    """The addresses that should have a connection now, and the rules for some of them."""
+
+    wanted: Collection[str] = ()
+    #: All addresses that the user specified, wanted or not. Only these are dialled before `paused_until`.
+    direct: Collection[str] = ()
+    #: Their first attempt waits, mostly for the peer to dial us. Otherwise each pair would connect twice.
+    deferred: Collection[str] = ()
+    #: Dialled even while redundant, to replace a connection at a discovered address.
+    preferred: Collection[str] = ()
+    #: Retried often, however long they have been unreachable.
+    urgent: Collection[str] = ()
+    #: Maps a name's IPv6 address to its IPv4 one. The former is dialled shortly after each attempt at the
+    #: latter. Unlike RFC 8305, this prefers IPv4, so that a mesh keeps its MTU when names get AAAA records.
+    fallbacks: Mapping[str, str] = field(default_factory=dict)
+    paused_until: float = 0.0
+    #: The pairs of known peers without a connection. Many of them slow the pace.
+    missing_connections: int = 0
+
+
 class _State(enum.Enum):
     WAITING = enum.auto()
     ATTEMPTING = enum.auto()
@@ -113,12 +138,10 @@ class _State(enum.Enum):
 
 @dataclass(slots=True, eq=False)
 class _Target:
-    """The dial state of one address.
-
-    `next_try` is None for never; `remote` is the peer last seen at the address.
-    """
+    """The dial state of one address."""
 
     address: str
+    #: None for never.
     next_try: float | None
     since: float
     state: _State = _State.WAITING
@@ -131,6 +154,7 @@ class _Target:
     given_up: bool = False
     #: Set once the TCP connection of the current attempt is accepted.
     round_trip_s: float | None = None
+    #: The peer last seen at the address.
     remote: PeerName | None = None
     #: Its last connection never carried frames, so it must not replace one that does.
     is_unusable: bool = False
@@ -157,55 +181,55 @@ class Targets:
         self.pace = DialPace(rng)
         #: At the last `due`: how many addresses were to be dialled and had not failed.
         self.untried = 0
-        #: The addresses that are retried often, however long they have been unreachable.
-        self.urgent: Collection[str] = ()
-        self._deferred = 0
+        self._plan = DialPlan()
         self._fallbacks: dict[_Target, _Target] = {}
 
-    def due(
-        self,
-        wanted: Collection[str],
-        direct: Collection[str],
-        is_connected: Callable[[PeerName], bool],
-        now: float,
-        deferred: Collection[str] = (),
-        *,
-        paused_until: float = 0.0,
-        missing: int = 0,
-        fallbacks: Mapping[str, str] | None = None,
-        preferred: Collection[str] = (),
-    ) -> list[str]:
-        """Return the addresses to dial now, and mark them as being dialled.
-
-        - wanted: the currently valid targets.
-        - direct: all addresses of direct targets. Only these are dialled before `paused_until`.
-        - deferred: addresses of peers that are expected to dial us.
-        - missing: the number of pairs of known peers without a connection.
-        - fallbacks: maps an address to the one that must be tried before it.
-        - preferred: addresses that are dialled even if their peer is connected.
-        """
-        deferral_s = DEFERRAL_S * (1 + len(deferred) / _DEFERRAL_DOUBLES_AT)
-        for address in sorted(set(wanted) - self._targets.keys()):
-            wait_s = self._rng.uniform(deferral_s, 2 * deferral_s) if address in deferred else 0
+    def due(self, plan: DialPlan, is_connected: Callable[[PeerName], bool], now: float) -> list[str]:
+        """Adopt the plan. Return the addresses to dial now, and mark them as being dialled."""
+        has_fewer_deferred = len(plan.deferred) < len(self._plan.deferred)
+        self._plan = plan
+        deferral_s = DEFERRAL_S * (1 + len(plan.deferred) / _DEFERRAL_DOUBLES_AT)
+        for address in sorted(set(plan.wanted) - self._targets.keys()):
+            wait_s = self._rng.uniform(deferral_s, 2 * deferral_s) if address in plan.deferred else 0
             self._targets[address] = _Target(address, next_try=now + wait_s, since=now)
         for target in [target for target in self._targets.values() if target.is_idle]:
-            if target.state is _State.SUSPENDED:  # its host was connected through another address
-                target.since = now
-            self._update_state(target, wanted, direct, is_connected, preferred)
+            self._update_idle(target, is_connected, now)
         self.untried = sum(target.is_active and target.error is None for target in self._targets.values())
-        self.pace.update(len(wanted), missing, now)
-        if len(deferred) < self._deferred:
-            self._defer_again(deferred, now)
-        self._deferred = len(deferred)
-        paused_until = max(paused_until, self.pace.paused_until)
+        self.pace.update(len(plan.wanted), plan.missing_connections, now)
+        if has_fewer_deferred:
+            self._defer_again(now)
+        return self._begin_attempts(self._list_tries(), now)
+
+    def _update_idle(self, target: _Target, is_connected: Callable[[PeerName], bool], now: float) -> None:
+        if target.state is _State.SUSPENDED:  # its host was connected through another address
+            target.since = now
+        if target.address in self._plan.wanted:
+            is_redundant = target.remote is not None and is_connected(target.remote)
+            is_preferred = target.address in self._plan.preferred and not target.is_unusable
+            target.is_replacement = is_redundant and is_preferred
+            target.state = _State.SUSPENDED if is_redundant and not is_preferred else _State.WAITING
+        elif target.address in self._plan.direct:
+            target.state = _State.SUSPENDED
+        else:
+            del self._targets[target.address]
+
+    def _defer_again(self, now: float) -> None:
+        """Extend the deferral: one deferred peer has dialled us, so the rest are probably just busy."""
+        for target in filter(None, map(self._targets.get, self._plan.deferred)):
+            if target.error is None and target.next_try is not None:
+                target.next_try = max(target.next_try, now + DEFERRAL_S + self.pace.pause_s)
+
+    def _list_tries(self) -> dict[_Target, float]:
+        """When each waiting target may be dialled. A fallback has no time of its own."""
+        paused_until = max(self._plan.paused_until, self.pace.paused_until)
         tries = {
-            target: max(target.next_try, 0 if target.address in direct else paused_until)
+            target: max(target.next_try, 0 if target.address in self._plan.direct else paused_until)
             for target in self._targets.values()
             if target.state is _State.WAITING and target.next_try is not None
         }
         self._fallbacks = {
             self._targets[address]: self._targets[first]
-            for address, first in (fallbacks or {}).items()
+            for address, first in self._plan.fallbacks.items()
             if address in self._targets and first in self._targets and self._targets[first].is_active
         }
         for fallback, first in self._fallbacks.items():
@@ -215,7 +239,7 @@ class Targets:
                 tries[fallback] = first.tried_at + delay_s
             else:
                 tries.pop(fallback, None)
-        return self._begin_attempts(tries, now)
+        return tries
 
     def _begin_attempts(self, tries: dict[_Target, float], now: float) -> list[str]:
         """Start the attempts that are due; `tries` says when each waiting target may be dialled."""
@@ -255,29 +279,6 @@ class Targets:
         """Record that the host accepted our TCP connection."""
         if target := self._targets.get(address):
             target.round_trip_s = round_trip_s
-
-    def _defer_again(self, deferred: Iterable[str], now: float) -> None:
-        """Extend the deferral: one deferred peer has dialled us, so the rest are probably just busy."""
-        for target in filter(None, map(self._targets.get, deferred)):
-            if target.error is None and target.next_try is not None:
-                target.next_try = max(target.next_try, now + DEFERRAL_S + self.pace.pause_s)
-
-    def _update_state(
-        self,
-        target: _Target,
-        wanted: Collection[str],
-        direct: Collection[str],
-        is_connected: Callable[[PeerName], bool],
-        preferred: Collection[str],
-    ) -> None:
-        if target.address in wanted:
-            is_redundant = target.remote is not None and is_connected(target.remote)
-            target.is_replacement = is_redundant and target.address in preferred and not target.is_unusable
-            target.state = _State.SUSPENDED if is_redundant and not target.is_replacement else _State.WAITING
-        elif target.address in direct:
-            target.state = _State.SUSPENDED
-        else:
-            del self._targets[target.address]
 
     def try_now(self, addresses: Iterable[str], now: float) -> None:
         """Retry these addresses immediately at the user's request, even if they were given up."""
@@ -372,7 +373,8 @@ class Targets:
         backoff = target.backoff
         if failure.is_merging:
             backoff.shorten(MAX_MERGE_INTERVAL_S)
-        if failure.code in DIAL_FAILURES and target.address in self.urgent and not target.is_replacement:
+        is_urgent = target.address in self._plan.urgent and not target.is_replacement
+        if is_urgent and failure.code in DIAL_FAILURES:
             backoff.shorten(MAX_URGENT_INTERVAL_S)
         target.next_try = now + backoff.delay_s / 2 + self._rng.uniform(0, backoff.delay_s)
         if target.lost_at is None or now - target.lost_at > FAST_RETRY_S:

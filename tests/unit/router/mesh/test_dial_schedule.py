@@ -8,7 +8,7 @@ import pytest
 from weave_cli.base.connection_failures import SELF_CONNECTION, Failure, FailureCode
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.connection_maker import Discovery
-from weave_cli.router.mesh.dial_schedule import DirectTarget, Targets
+from weave_cli.router.mesh.dial_schedule import DialPlan, DirectTarget, Targets
 from weave_cli.router.mesh.direct_targets import DirectTargets
 from weave_cli.router.mesh.local_peer import LocalConnection, LocalPeer
 from weave_cli.router.mesh.outbox import Outbox
@@ -32,8 +32,11 @@ def due(
     *,
     direct: Collection[str] = (),
     connected: Collection[PeerName] = NO_PEERS,
+    deferred: Collection[str] = (),
+    missing: int = 0,
 ) -> list[str]:
-    return targets.due(wanted, direct, connected.__contains__, now)
+    plan = DialPlan(wanted=wanted, direct=direct, deferred=deferred, missing_connections=missing)
+    return targets.due(plan, connected.__contains__, now)
 
 
 def local(remote: int, address: str, *, outbound: bool) -> LocalConnection:
@@ -56,9 +59,9 @@ def test_new_target_is_dialled_once(targets: Targets) -> None:
 
 
 def test_deferred_targets_are_dialled_later(targets: Targets) -> None:
-    assert targets.due((A, B), (), NO_PEERS.__contains__, 5, deferred={A}) == [B]
+    assert due(targets, 5, (A, B), deferred={A}) == [B]
     assert 7 <= (targets.next_try or 0) <= 9.2
-    assert targets.due((A, B), (), NO_PEERS.__contains__, 9.3, deferred={A}) == [A]
+    assert due(targets, 9.3, (A, B), deferred={A}) == [A]
 
 
 def test_host_with_another_password_is_dialled_every_few_seconds(targets: Targets) -> None:
@@ -296,7 +299,7 @@ def dial_all(targets: Targets, missing: int, delay_s: float | None, *, fails: bo
     """Seconds until each of MANY was tried. `delay_s` is the introduction's; None if hosts refuse."""
     left, now = set(MANY), 0.0
     while left:
-        dialled = targets.due(left, (), NO_PEERS.__contains__, now, missing=missing)
+        dialled = due(targets, now, left, missing=missing)
         now = now + (delay_s or 0) if dialled else targets.next_try or 0.0
         for address in dialled:
             left.remove(address)
@@ -325,26 +328,26 @@ def test_hosts_that_start_together_slow_down_if_routers_are_slow(targets: Target
 
 def test_pauses_end_although_a_host_always_accepts_and_hangs(targets: Targets) -> None:
     for now in range(0, 1500, 100):
-        if targets.due([A], (), NO_PEERS.__contains__, now, missing=19_900):
+        if due(targets, now, [A], missing=19_900):
             targets.accepted(A, 0.0)
             targets.failed(A, Failure("timeout"), now + 10)
     assert not targets.pace.pause_s
 
 
 def test_direct_target_is_dialled_during_a_pause(targets: Targets) -> None:
-    assert targets.due([A, *MANY], [A], NO_PEERS.__contains__, 0, missing=19_900) == [A]
+    assert due(targets, 0, [A, *MANY], direct=[A], missing=19_900) == [A]
 
 
 def test_there_is_no_pause_without_anything_to_dial(targets: Targets) -> None:
     """This is the case without discovery. A pause would delay announcements and periodic gossip."""
-    targets.due(MANY, (), NO_PEERS.__contains__, 0, missing=19_900)
+    due(targets, 0, MANY, missing=19_900)
     assert targets.pace.pause_s
-    targets.due((), (), NO_PEERS.__contains__, 1, missing=19_900)
+    due(targets, 1, (), missing=19_900)
     assert not targets.pace.pause_s
 
 
 def test_deferral_is_extended_while_deferred_peers_dial_us(targets: Targets) -> None:
     for second in range(len(MANY) - 1):
         left = MANY[second:]
-        assert targets.due(left, (), NO_PEERS.__contains__, second, left) == []
-    assert targets.due(left, (), NO_PEERS.__contains__, second + 3, left) == sorted(left)
+        assert due(targets, second, left, deferred=left) == []
+    assert due(targets, second + 3, left, deferred=left) == sorted(left)
