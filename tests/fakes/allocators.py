@@ -13,6 +13,7 @@ import random
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
+from tests.fakes.allocator_parts import build_stand_ins
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import ANONYMOUS_OWNER, PeerName
 from weave_cli.net.addresses import Cidr, Range, parse_cidr
@@ -138,6 +139,7 @@ class FakePeer:
             list_targets=tuple,
             count_hosts=len,
             count_voters=lambda: 0,
+            build_parts=build_stand_ins,
         )
 
     # PeerDirectory and Channel

@@ -17,6 +17,7 @@ from typing import Any, Final, cast
 import aiohttp
 from yarl import URL
 
+from tests.fakes.allocator_parts import build_stand_ins
 from tests.fakes.mesh_nodes import make_node
 from weave_cli.base.control_socket import TcpChanges
 from weave_cli.base.errors import UsageError, WeaveError
@@ -177,6 +178,7 @@ class ApiRouter:
             list_targets=tuple,
             count_hosts=len,
             count_voters=lambda: 0,
+            build_parts=build_stand_ins,
             directory=self.node,
             rng=random.Random(2),
         )

@@ -12,6 +12,7 @@ import random
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
+from tests.fakes.allocator_parts import build_stand_ins
 from tests.fakes.go_guard import GoGuard
 from tests.fakes.mesh_nodes import peer_name
 from tests.fakes.network import ConnectionEnd, FakeNetwork, Station
@@ -207,6 +208,7 @@ class RouterNetwork(FakeNetwork):
             list_targets=node.direct.texts,
             count_hosts=node.count_hosts,
             count_voters=lambda: founding.count_voters(),
+            build_parts=build_stand_ins,
         )
         founding = Founding(
             node,

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import Any
 
+from tests.fakes.allocator_parts import NoReserves
 from tests.fakes.network import Station
 from tests.sim.lease_network import LeaseNetwork
 from weave_cli.base.names import PeerName
@@ -65,7 +66,8 @@ class ReserveNetwork(LeaseNetwork):
     def _build(self, station: Station) -> None:
         super()._build(station)
         if self.kinds[station.number] == "g":
-            self.cores[station.number].allocator.reserves = None
+            allocator = self.cores[station.number].allocator
+            allocator.reserves = NoReserves(allocator)
         self._define_networks(station.number)
 
     def _define_networks(self, number: int) -> None:

@@ -98,7 +98,6 @@ class Router(assembly.Router):
         )
         cores = _replace(
             ipam,
-            Allocator=core.allocator,
             Founding=core.founding,
             Merging=core.merging,
             Reserves=core.allocator.reserves,
@@ -107,6 +106,7 @@ class Router(assembly.Router):
         with (
             subsystems,
             cores,
+            patch.object(ipam, "Allocator", self._reuse_allocator),
             patch.object(networks, "report_in_use", self._report_in_use),
             patch.object(core.node, "open_channel", partial(self._open_channel, core.node.open_channel)),
         ):
@@ -115,6 +115,10 @@ class Router(assembly.Router):
         self.addresses.networks_changed = partial(self._networks_changed, self.addresses.networks_changed)
         if host.is_old:
             self.shared.monitor.arbiter.update = lambda now: False
+
+    def _reuse_allocator(self, *, build_parts, **_):
+        build_parts(self.allocator)
+        return self.allocator
 
     def start(self) -> None:
         self.update_devices()

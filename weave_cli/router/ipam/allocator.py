@@ -135,8 +135,7 @@ class Allocator(RingPeer):
         """
         self.pool.set_ip_ranges(ip_ranges or {})
         self.pool.network_parts = tuple(sorted(parts))
-        if self.reserves:
-            self.reserves.networks_changed(now)
+        self.reserves.networks_changed(now)
 
     def cancel(self, request: int) -> None:
         """Drop the request of a caller that has disconnected."""
@@ -186,10 +185,9 @@ class Allocator(RingPeer):
         """
         self._has_left = True
         self._operations.cancel_all()
-        if self.merging:
-            self.merging.abort(now)
+        self.merging.abort(now)
         self._election.end()
-        if self.lease and self.lease.is_ephemeral:
+        if self.lease.is_ephemeral:
             self.lease.leave(now)
         else:
             self._hand_over()
@@ -216,7 +214,7 @@ class Allocator(RingPeer):
                 f"{self.label(peer)} is running and its addresses may be in use, but it cannot connect:"
                 f" {refusal}"
             )
-        if self.lease and self.lease.remove(peer, now):
+        if self.lease.remove(peer, now):
             return 0
         gained = self.pool.take_over(peer)
         if gained:
@@ -235,7 +233,7 @@ class Allocator(RingPeer):
 
     def plan_grants(self, requests: Iterable[tuple[PeerName, Range]], jump: int, now: float) -> Ring | None:
         """The change to the ring that serves these space requests. Those that it cannot serve are denied."""
-        if self.is_merging:
+        if self.merging.is_voting:
             return None
         change, denied = self.pool.plan_donations(requests, jump)
         for requester, wanted in denied:
@@ -245,12 +243,14 @@ class Allocator(RingPeer):
 
     def plan_handover(self, jump: int) -> Ring | None:
         heir = self._choose_heir()
-        return None if heir is None or self.is_merging else self.ring.plan_transfer(self._us, heir, jump)
+        if heir is None or self.merging.is_voting:
+            return None
+        return self.ring.plan_transfer(self._us, heir, jump)
 
     def resume(self, now: float) -> None:
         """Retry the requests that waited for the voters."""
         self._operations.retry(now)
-        self._review_reserves(now)
+        self.reserves.wake(now)
 
     def request_share(self) -> None:
         """Ask for space although no address is needed."""
@@ -258,7 +258,7 @@ class Allocator(RingPeer):
         reachable = [donor for donor in donors if self._directory.is_known(donor)]
         if reachable and not self._has_left:
             (donor,) = self._rng.choices(reachable, [donors[donor] for donor in reachable])
-            if self.ask_for_space(donor, self.pool.whole) and self.reserves:
+            if self.ask_for_space(donor, self.pool.whole):
                 self.reserves.expect_share(donor)
 
     # For reserves.py
@@ -269,7 +269,7 @@ class Allocator(RingPeer):
         return not is_paused and not self._has_left and self.blocked_reason() is None
 
     def may_grant_reserves(self, now: float) -> bool:
-        return self.may_move_space() and not self.is_ephemeral and now >= self._recovery_ends_at
+        return self.may_move_space() and not self.lease.is_ephemeral and now >= self._recovery_ends_at
 
     def ask_for_reserves(self, donor: PeerName, window: Range, demands: Mapping[Cidr, Demand]) -> bool:
         """Send a request for reserves; False if there is no route to the donor."""
@@ -284,7 +284,7 @@ class Allocator(RingPeer):
         return not (
             any(address in self.pool.whole for address in addresses)
             or self.is_waiting_for_peer
-            or (self.count_owned() and self.lease and not self.lease.may_allocate())
+            or (self.count_owned() and not self.lease.may_allocate())
         )
 
     def repeat_space_requests(self, now: float) -> None:
@@ -293,8 +293,7 @@ class Allocator(RingPeer):
     def replace_ring(self, ring: Ring, now: float) -> None:
         """Adopt the ring of another mesh. Addresses that were reported in use during the vote are claimed."""
         self._operations.claims.reclaim(self.pool.replace_ring(ring))
-        if self.lease:
-            self.lease.ring_replaced(now)
+        self.lease.ring_replaced(now)
         self._operations.on_gained(now)
         self._follow_up(now)
 

@@ -76,12 +76,11 @@ class ClaimQueue:
 
         Until then the address may turn out to be ours, if our journal was lost.
         """
-        lease = self._messenger.lease
         for claim in [claim for claim in self.pending if claim.denied_by == source]:
             self.pending.remove(claim)
             self._refuse_owned_by_peer(claim, source)
-            if claim.is_in_use and lease and lease.was_ephemeral:
-                lease.listener.on_address_lost(claim.ident, claim.cidr)
+            if claim.is_in_use and self._messenger.lease.was_ephemeral:
+                self._messenger.lease.listener.on_address_lost(claim.ident, claim.cidr)
 
     # The following methods return whether the claim is finished.
 

@@ -48,7 +48,7 @@ def report_addresses(allocator: Allocator) -> Ipam:
         report["Refusal"] = escape_line(refusal)
     elif view.is_waiting_for_peer:
         report["Pause"] = PauseCode.INCOMPLETE_RECORDS.value
-    elif allocator.merging and allocator.merging.is_voting:
+    elif allocator.merging.is_voting:
         if allocator.merging.is_leader_away:  # otherwise the vote ends within seconds
             report["Pause"] = PauseCode.INTERRUPTED_MERGE.value
     elif view.entries and view.pending_allocations and not allocator.may_allocate():

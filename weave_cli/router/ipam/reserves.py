@@ -133,7 +133,12 @@ class Reserves:
     def expect_share(self, donor: PeerName) -> None:
         self._share_donor = donor
 
-    def on_request(self, requester: PeerName, demands: Mapping[Cidr, Demand], now: float) -> None:
+    def on_request(
+        self, requester: PeerName, window: Range, demands: Mapping[Cidr, Demand], now: float
+    ) -> None:
+        if self._pool.ring.owner_of(window.end - 1) == requester:  # granted, but our response was lost
+            self._allocator.respond(requester, [], now)
+            return
         self._received[requester] = demands
         if self._grant_at is None:
             self._grant_at = now + _BATCH_PER_HOST_S * self._count_peers()
@@ -292,7 +297,7 @@ class Reserves:
     # Both
 
     def _takes_reserves(self) -> bool:
-        return self._pool.has_ring and not self._is_observer and not self._allocator.is_ephemeral
+        return self._pool.has_ring and not self._is_observer and not self._allocator.lease.is_ephemeral
 
     def _count_hosts(self) -> int:
         return max(self._count_peers(), len(self._allocator.other_owners()) + 1)

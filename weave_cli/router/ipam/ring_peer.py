@@ -1,7 +1,20 @@
 """The allocator's side of the gossip channel `IPallocation`: election, ring updates and space requests.
 
-No I/O: the router passes in the time and commits the journal before it sends any message. The messages are
-described in docs/protocol/addresses.md.
+No I/O: the router passes in the time and commits the journal before it sends any message. The ring says which
+peer owns which addresses. Each peer sends its whole copy, and merges those that it receives. Until there is a
+ring, the same state message carries the election that first divides the range (docs/protocol/addresses.md).
+
+    state     when                                               action                         next state
+    no ring   a request, an observer or founding.py needs one    propose, and again on a timer
+              a proposal arrives                                 vote
+              a quorum has agreed, or seeds are given            divide the range               has ring
+              a ring arrives                                     adopt it                       has ring
+    has ring  a ring arrives                                     merge it, retry requests
+              a peer without a ring sends its state              reply with ours
+              a peer asks for space                              grant or deny, send our ring
+
+Three parts have a say: `lease` (leases.py) while this host is ephemeral, `merging` (merging.py) when the ring
+of another mesh arrives, and `reserves` (reserves.py), which moves free space before it is needed.
 """
 
 from __future__ import annotations
@@ -10,7 +23,7 @@ import logging
 import random
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import filterfalse
-from typing import Final
+from typing import Final, Self
 
 from weave_cli.base.clock import ToUnix, same_time
 from weave_cli.base.errors import RemoteProtocolError
@@ -64,12 +77,14 @@ class RingPeer(Gossiper):
         list_targets: Callable[[], Sequence[str]],
         count_hosts: Callable[[Sequence[str]], int],
         count_voters: Callable[[], int],
+        build_parts: Callable[[Self], tuple[LeaseGuard, MergeGuard, ReserveKeeper]],
         to_unix: ToUnix = same_time,
     ) -> None:
         """Restore the allocator's state, or divide the range if seeds are given.
 
         uid: identifies this run. saved: from an earlier run under the same name. refusal: why this host
         must currently stay out of the mesh, or None. The next three determine the quorum: see `Election`.
+        build_parts: creates the three parts, whose constructors may read only our pool and settings.
         """
         self._refusal = refusal
         self._to_unix = to_unix
@@ -86,10 +101,6 @@ class RingPeer(Gossiper):
         self._has_handed_over = False
         #: Such a host must not vote on the first division of the range: see founding.py.
         self.has_lost_data = False
-        # These three need the allocator, so the subsystem assigns them after constructing it.
-        self.lease: LeaseGuard | None = None
-        self.merging: MergeGuard | None = None
-        self.reserves: ReserveKeeper | None = None
         self.silent: frozenset[PeerName] = frozenset()
         """The peers that are in the mesh, but do not respond."""
         #: After a loss of data, addresses that seem free may be claimed by their containers until then.
@@ -100,6 +111,7 @@ class RingPeer(Gossiper):
         self._peer_deadline: float | None = None
         if setup.seeds and not self.pool.has_ring:
             self.pool.divide(setup.seeds)
+        self.lease, self.merging, self.reserves = build_parts(self)
 
     # State
 
@@ -112,20 +124,12 @@ class RingPeer(Gossiper):
         return self._election.is_running
 
     @property
-    def is_merging(self) -> bool:
-        return self.merging is not None and self.merging.is_voting
-
-    @property
-    def is_ephemeral(self) -> bool:
-        return self.lease is not None and self.lease.is_ephemeral
-
-    @property
     def is_waiting_for_peer(self) -> bool:
         return self._peer_deadline is not None
 
     def may_allocate(self) -> bool:
         """False while requests must wait for a vote on a merge, or on this host's lease."""
-        return not self.is_merging and (self.lease is None or self.lease.may_allocate())
+        return not self.merging.is_voting and self.lease.may_allocate()
 
     def blocked_reason(self) -> str | None:
         """Why allocation is blocked on this host; None if it is not."""
@@ -135,7 +139,7 @@ class RingPeer(Gossiper):
         if takeover is not None:
             owner = self._nicknames.identify(takeover.owner)
             return f"{owner} has taken over addresses of this host: run 'weave rejoin' here"
-        return self.lease.refusal() if self.lease else None
+        return self.lease.refusal()
 
     def wait_for_peer(self, deadline: float) -> None:
         """Neither divide the range nor allocate before a peer has sent its state, or until the deadline.
@@ -187,8 +191,7 @@ class RingPeer(Gossiper):
             case UnicastKind.SPACE_DENIED:
                 part = decode_range(data[1:])
                 self._operations.on_denied(part, source)
-                if self.reserves:
-                    self.reserves.on_denied(source, part)
+                self.reserves.on_denied(source, part)
             case kind:
                 raise RemoteProtocolError(f"IPAM message of unknown kind {kind}")
 
@@ -200,10 +203,7 @@ class RingPeer(Gossiper):
         self._handle_state(decode_state(data), None, now)
 
     def _handle_state(self, state: State, sender: PeerName | None, now: float) -> None:
-        """Apply the ring or the election state in a peer's state message.
-
-        See docs/protocol/addresses.md#reactions-to-a-state-message.
-        """
+        """Apply the ring or the election state in a peer's message. The sender of gossip is not known."""
         self._nicknames.learn(state.nicknames)
         if state.ring is not None:
             self.merge(state.ring, now, state.sender)
@@ -223,8 +223,7 @@ class RingPeer(Gossiper):
         self._operations.on_ring_update(source, now)
         if self._has_handed_over and self.ring.owned_by(self._us):
             self._hand_over()  # a grant has crossed our handover
-        if self.reserves:
-            self.reserves.on_ring_update(source)
+        self.reserves.on_ring_update(source)
 
     def _on_space_request(
         self, wanted: Range, demands: Mapping[Cidr, Demand], requester: PeerName, now: float
@@ -232,31 +231,28 @@ class RingPeer(Gossiper):
         """Serve a request for space in `wanted`, or for the reserves of several subnets in `demands`."""
         if requester == UNKNOWN_PEER:
             raise RemoteProtocolError("space request from a peer without a name")
-        if not self.pool.has_ring or requester == self._us or self.is_merging:
+        if not self.pool.has_ring or requester == self._us or self.merging.is_voting:
             return
         # The voters of an ephemeral host must choose each grant, so it treats these like any other request.
-        if not demands or self.reserves is None or self.is_ephemeral:
-            self._review_reserves(now)
+        if not demands or self.lease.is_ephemeral:
+            self.reserves.wake(now)
             self._operations.claims.release_spare(wanted)
             self._donor.serve(wanted, requester, now, is_for_reserve=bool(demands))
-        elif self.ring.owner_of(wanted.end - 1) == requester:  # granted already, but our response was lost
-            self.respond(requester, [], now)
         else:
-            self.reserves.on_request(requester, demands, now)
+            self.reserves.on_request(requester, wanted, demands, now)
 
     # Changes to the ring
 
     def merge(self, ring: Ring, now: float, sender: PeerName | None = None) -> None:
         """Merge a received ring. Raises RemoteProtocolError."""
-        if self.merging and self.ring.is_rival(ring):
+        if self.ring.is_rival(ring):
             self.merging.on_rival_ring(ring, sender, now)
             return
         change = self._merge_into_pool(ring, now)
-        self._review_reserves(now)
+        self.reserves.wake(now)
         if change.updated:
             self._election.end()
-            if self.lease:
-                self.lease.wake(now)
+            self.lease.wake(now)
             self.peers_forgotten(filterfalse(self._directory.is_known, self._nicknames.as_dict()))
         if change.gained:
             self._operations.on_gained(now)
@@ -269,24 +265,24 @@ class RingPeer(Gossiper):
         try:
             return self.pool.merge(ring)
         except RemoteProtocolError:
-            if self.pool.takeover and self.lease and self.lease.was_ephemeral:
-                return self._rejoin_after_expiry(self.pool.takeover.owner, self.lease, now)
+            if self.pool.takeover and self.lease.was_ephemeral:
+                return self._rejoin_after_expiry(self.pool.takeover.owner, now)
             raise
         finally:
             if was_allocating and (reason := self.blocked_reason()) is not None:
                 log.warning("address allocation is blocked: %s", reason)
 
-    def _rejoin_after_expiry(self, heir: PeerName, lease: LeaseGuard, now: float) -> RingChange:
+    def _rejoin_after_expiry(self, heir: PeerName, now: float) -> RingChange:
         """An ephemeral host expects a takeover: it accepts the ring, and claims its containers' addresses."""
         log.warning("%s has taken over addresses of this host: claiming them", self.label(heir))
         lost = self.pool.accept_takeover()
         self._operations.claims.reclaim(() if self._has_left else lost)
         self._follow_up(now)
-        lease.listener.on_rejoined()
+        self.lease.listener.on_rejoined()
         return RingChange(updated=True, gained=0)
 
     def _hand_over(self) -> None:
-        if self.pool.has_ring and self.blocked_reason() is None and not self.is_merging:
+        if self.pool.has_ring and self.blocked_reason() is None and not self.merging.is_voting:
             heir = self._choose_heir()
             self.pool.hand_over(heir)
             self._has_handed_over = True
@@ -327,7 +323,7 @@ class RingPeer(Gossiper):
             self.pool.divide(names)
             self.broadcast_state()
             self._operations.on_gained(now)
-            self._review_reserves(now)
+            self.reserves.wake(now)
 
     # Sent messages
 
@@ -369,16 +365,14 @@ class RingPeer(Gossiper):
     # Retries
 
     def next_wake(self) -> float | None:
-        reserves_at = self.reserves.next_wake() if self.reserves else None
-        return earliest(self._retry_at, self._peer_deadline, reserves_at)
+        return earliest(self._retry_at, self._peer_deadline, self.reserves.next_wake())
 
     def on_wake(self, now: float) -> None:
         """Retry pending operations, and propose again while there is no ring."""
         if self._peer_deadline is not None and now >= self._peer_deadline:
             log.warning("no other host has connected: allocating addresses from this host's records")
             self._end_wait_for_peer(now)
-        if self.reserves:
-            self.reserves.on_wake(now)
+        self.reserves.on_wake(now)
         if self._retry_at is None or now < self._retry_at:
             return
         self._retry_at = None
@@ -395,13 +389,9 @@ class RingPeer(Gossiper):
 
     def _follow_up(self, now: float) -> None:
         """Follow up on operations: retry those that are pending, and replace the addresses that they took."""
-        self._review_reserves(now)
+        self.reserves.wake(now)
         if self._has_pending_work and self._retry_at is None:
             self._retry_at = now + RETRY_INTERVAL_S
-
-    def _review_reserves(self, now: float) -> None:
-        if self.reserves:
-            self.reserves.wake(now)
 
     def _refuse_pending_if_blocked(self) -> None:
         if (reason := self.blocked_reason()) is not None:

@@ -217,9 +217,8 @@ class AllocatorService:
         await self._wait_for_voters()
 
     async def _wait_for_voters(self) -> bool:
-        lease = self._allocator.lease
         for _ in range(_VOTE_POLLS):
-            if lease is None or not lease.is_busy:
+            if not self._allocator.lease.is_busy:
                 return True
             await asyncio.sleep(_VOTE_POLL_S)
         return False

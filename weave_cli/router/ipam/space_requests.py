@@ -84,13 +84,12 @@ class Donor:
 
     def serve(self, wanted: Range, requester: PeerName, now: float, *, is_for_reserve: bool) -> None:
         messenger = self._messenger
-        lease = messenger.lease
         part = self._pool.narrow(wanted)  # earlier releases ignore `--ip-range`
         if self._has_only_fixed(part) and (is_for_reserve or not self._is_repeat(requester, part, now)):
             messenger.respond(requester, [wanted], now)
-        elif lease and lease.is_ephemeral and self._pool.has_free(part):
+        elif messenger.lease.is_ephemeral and self._pool.has_free(part):
             # The denial of a single address would mean that it is in use.
-            if not lease.request_grant(part, requester, now) and wanted.size > 1:
+            if not messenger.lease.request_grant(part, requester, now) and wanted.size > 1:
                 messenger.respond(requester, [wanted], now)
         elif (donation := self._pool.donate(part, requester)) is None:
             messenger.respond(requester, [wanted], now)

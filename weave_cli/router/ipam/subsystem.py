@@ -83,6 +83,7 @@ class IpamSubsystem(NoIpam):
         self._context = context
         self._journal = journal
         self._contacts = peers.contacts
+        self._effects = LeaseEffects(context, peers, exposures, names)
         setup = options.first_ring
         if joins_existing_mesh(context.store):
             setup = replace(setup, seeds=(), is_observer=True)
@@ -101,6 +102,7 @@ class IpamSubsystem(NoIpam):
             list_targets=peers.targets.wanted,
             count_hosts=context.node.count_hosts,
             count_voters=lambda: self.founding.count_voters(),
+            build_parts=self._build_parts,
             to_unix=context.to_unix,
         )
         self.founding: Founding = Founding(
@@ -111,28 +113,6 @@ class IpamSubsystem(NoIpam):
             is_ephemeral=options.lease_s > 0,
             list_targets=peers.targets.wanted,
         )
-        self.merging = Merging(context.node, self.allocator, context.store, random.SystemRandom())
-        self._reserves = Reserves(
-            context.name,
-            self.allocator,
-            is_observer=options.first_ring.is_observer,
-            count_peers=lambda: len(context.node.map_uids()),
-        )
-        self._effects = LeaseEffects(context, peers, exposures, names)
-        self.leases = Leases(
-            name=context.name,
-            seconds=options.lease_s,
-            allocator=self.allocator,
-            store=journal,
-            uptime=context.clock,
-            is_known=context.node.is_known,
-            is_reachable=self.allocator.is_reachable,
-            is_refused=lambda name: bool(peers.contacts.find_refusal(name)),
-            listener=self._effects,
-        )
-        self.allocator.merging = self.merging
-        self.allocator.reserves = self._reserves
-        self.allocator.lease = self.leases
         self.channels = {
             merge_messages.CHANNEL: self.merging,  # its status must precede the ring
             messages.CHANNEL: self.allocator,
@@ -151,6 +131,28 @@ class IpamSubsystem(NoIpam):
             label=self.allocator.name_of,
             networks_changed=lambda: self.service.networks_changed(),
         )
+
+    def _build_parts(self, allocator: Allocator) -> tuple[Leases, Merging, Reserves]:
+        context = self._context
+        self.merging = Merging(context.node, allocator, context.store, random.SystemRandom())
+        self._reserves = Reserves(
+            context.name,
+            allocator,
+            is_observer=context.options.first_ring.is_observer,
+            count_peers=lambda: len(context.node.map_uids()),
+        )
+        self.leases = Leases(
+            name=context.name,
+            seconds=context.options.lease_s,
+            allocator=allocator,
+            store=self._journal,
+            uptime=context.clock,
+            is_known=context.node.is_known,
+            is_reachable=allocator.is_reachable,
+            is_refused=lambda name: bool(self._contacts.find_refusal(name)),
+            listener=self._effects,
+        )
+        return self.leases, self.merging, self._reserves
 
     def create_service(self, networks: NetworksSubsystem) -> AllocatorService:
         self._networks = networks.channel

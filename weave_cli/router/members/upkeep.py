@@ -65,7 +65,8 @@ class Upkeep:
 
     def list_awaited(self) -> set[PeerName]:
         """The absent hosts that may have received addresses from a revoked host without our knowledge."""
-        if self._allocator and (leases := self._allocator.lease):
+        if self._allocator:
+            leases = self._allocator.lease
             self._without_range = {name for name in self._without_range if not leases.is_removed(name)}
         names = (self._list_owners() - self._list_revoked()) | (self._without_range & self._list_names())
         return {name for name in names if not self._context.node.is_known(name)}

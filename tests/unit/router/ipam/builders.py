@@ -6,6 +6,7 @@ import random
 from dataclasses import dataclass, field
 from typing import Any, cast
 
+from tests.fakes.allocator_parts import NoLease
 from tests.fakes.allocators import FakeJournal
 from weave_cli.base.names import PeerName, parse_peer_name
 from weave_cli.net.addresses import Cidr, Range, parse_address, parse_cidr
@@ -27,7 +28,7 @@ class FakeMessenger:
     asked: list[tuple[PeerName, Range]] = field(default_factory=list)
     elections: int = 0
     is_waiting_for_peer: bool = False
-    lease: Any = None
+    lease: Any = field(default_factory=NoLease)
 
     def may_allocate(self) -> bool:
         return True

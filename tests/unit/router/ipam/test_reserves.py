@@ -15,7 +15,8 @@ def test_donor_keeps_the_level_that_the_requester_tries_to_reach(keep, granted):
     mesh = ReserveMesh("10.32.9.0/24")
     donor = mesh.join()
     requester = mesh.join(has_reserves=False)
-    donor.allocator.reserves.on_request(requester.name, {mesh.subnet: Demand(30, keep)}, mesh.now)
+    demands = {mesh.subnet: Demand(30, keep)}
+    donor.allocator.reserves.on_request(requester.name, mesh.subnet.network, demands, mesh.now)
     mesh.wait(1)
     assert len(mesh.list_free(requester)) == granted
 
