@@ -24,11 +24,13 @@ _ALL: Final = 0xFFFFFFFF
 #: The start of inet_diag_req_v2, and its inet_diag_sockid: ports, addresses, interface and cookie.
 _REQUEST: Final = struct.Struct("=BBBxI")
 _SOCKET: Final = struct.Struct("!HH16s16s4xII")
-#: The end of inet_diag_msg: user ID and inode, after state, socket and three numbers.
-_RESPONSE: Final = struct.Struct("=4x48x12xII")
+#: The state, user ID and inode in inet_diag_msg. The socket and three numbers lie in between.
+_RESPONSE: Final = struct.Struct("=xB2x48x12xII")
+_LISTENING: Final = 10
 
 # Columns of /proc/net/tcp[6].
 _LOCAL = 1
+_STATE = 3
 _UID = 7
 _INODE = 9
 
@@ -57,7 +59,9 @@ def _query_kernel(client: tuple[str, int], server: tuple[str, int]) -> tuple[int
     query = _REQUEST.pack(family_of(client[0]), socket.IPPROTO_TCP, 0, _ALL)
     query += _SOCKET.pack(*endpoints, _ALL, _ALL)
     with suppress(OSError):
-        return _RESPONSE.unpack_from(request(_BY_FAMILY, query, protocol=_SOCK_DIAG))
+        state, uid, inode = _RESPONSE.unpack_from(request(_BY_FAMILY, query, protocol=_SOCK_DIAG))
+        # Without such a connection, the kernel returns any listener on the client's port.
+        return None if state == _LISTENING else (uid, inode)
     return None
 
 
@@ -67,6 +71,7 @@ def _find_row(*endpoints: tuple[str, int]) -> list[str] | None:
     wanted = [texts, [V4_MAPPED + text for text in texts]]
     for columns in read_sockets("tcp"):
         # A closed socket has no inode, and appears to belong to root.
-        if columns[_LOCAL : _LOCAL + len(endpoints)] in wanted and columns[_INODE] != "0":
+        is_connected = columns[_INODE] != "0" and int(columns[_STATE], 16) != _LISTENING
+        if is_connected and columns[_LOCAL : _LOCAL + len(endpoints)] in wanted:
             return columns
     return None

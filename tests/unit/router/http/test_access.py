@@ -116,6 +116,18 @@ def test_owner_of_a_connection_is_known_on_this_host_only() -> None:
 
 
 @pytest.mark.usefixtures("owner_lookup")
+def test_remote_client_does_not_belong_to_the_listener_on_its_source_port() -> None:
+    with socket.create_server(("", 0)) as listener:
+        port = listener.getsockname()[1]
+        assert find_tcp_owner(("203.0.113.9", port), ("127.0.0.1", 6784)) is None
+
+
+def test_listener_on_the_former_port_of_a_client_is_not_that_client() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        assert find_tcp_program(listener.getsockname()) is None
+
+
+@pytest.mark.usefixtures("owner_lookup")
 def test_closed_connection_has_no_owner() -> None:
     """The kernel still lists it, with the user ID of root."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
