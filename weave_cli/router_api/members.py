@@ -39,6 +39,8 @@ class RevocationPlan(TypedDict):
     """Members that cannot be notified now. Routers before 0.4.0 omit this field and the next."""
     lockedOut: NotRequired[list[str]]
     """Ephemeral hosts that were removed, and whose keys are revoked as well."""
+    successors: NotRequired[list[str]]
+    """The member that has the revoked key's peer name now. Routers before 0.10.2 omit this field."""
     isDone: bool
 
 

@@ -104,6 +104,8 @@ def revoke(*, host: str, force: bool, dry_run: bool) -> None:
             hint="Upgrade weave there first, or use --force.",
             code=Code.HOSTS_CUT_OFF,
         )
+    for successor in plan.get("successors", ()):
+        output.notice(f"That host has joined again as {successor}, and stays a member.", NoticeCode.NOTE)
     if plan["invited"]:
         output.notice(
             f"Invited by {plan['host']}, and still members: {', '.join(plan['invited'])}.", NoticeCode.NOTE
@@ -126,8 +128,11 @@ def revoke(*, host: str, force: bool, dry_run: bool) -> None:
     if cut_off:
         output.notice(f"Cut off until upgraded and invited: {cut_off}.", NoticeCode.CUT_OFF)
     is_reclaimed = _wait_until_reclaimed(settings, plan)
+    result = f"Revoked {escape_line(plan['host'])}, and replaced the mesh's secret."
     if sys.stdout.isatty():
-        output.show(f"Revoked {escape_line(plan['host'])}, and replaced the mesh's secret.")
+        output.show(result)
+    elif plan["host"] != host:
+        output.notice(result, NoticeCode.NOTE)
     if not is_reclaimed:
         awaited = ", ".join([*plan["awaited"], *plan["cutOff"]]) or "the other hosts"
         output.notice(

@@ -99,11 +99,15 @@ def plan_revocation(
         )
     # A host that has lost its state has had several keys. A key ID selects one, if a host claims our name.
     label = matches[0].label
-    if matches[0].key[:_ID_LENGTH] != text:
-        matches += (host for host in hosts if host.name in names)
-    elif matches[0].key in replaced:  # the name and its addresses belong to the new key
+    namesakes = [host for host in hosts if host.name in names and host not in matches]
+    successors = [host.label for host in namesakes if not host.has_left and host.key not in replaced]
+    if successors:  # the name and its addresses belong to the new key
         names = set()
-        label = f"{label} (former key {text})"
+        label = f"{label} (former key {', '.join(host.key[:_ID_LENGTH] for host in matches)})"
+    elif matches[0].key[:_ID_LENGTH] != text:
+        matches += namesakes
+    if aliases := sorted({host.label for host in matches} - {matches[0].label}):
+        label = f"{label} (also named {', '.join(aliases)})"
     keys = {host.key for host in matches} - {""}
     if roster.key.public in keys:
         raise RouterError("a host cannot revoke itself; run this on another host, or 'weave reset' to leave")
@@ -127,6 +131,7 @@ def plan_revocation(
         "lockedOut": sorted(
             host.label for host in current if host.has_left and not roster.profiles[host.key].has_left
         ),
+        "successors": successors,
         "isDone": False,
     }
     return keys, names, plan

@@ -65,3 +65,13 @@ def test_revocation_names_the_hosts_that_delay_the_reclaim(api, capsys):
     assert root.run(["revoke", "host2"]) == 0
     notices = capsys.readouterr().err
     assert "reclaimed once host3 can be reached" in notices and f"weave rmpeer {_PEER}" in notices
+
+
+def test_revocation_of_a_former_key_is_named_also_without_a_terminal(api, capsys):
+    respond_to_revoke(api, host="old (former key 0123456789ab)", peer="", successors=["new"])
+    assert root.run(["revoke", "old"]) == 0
+    assert capsys.readouterr() == (
+        "",
+        "That host has joined again as new, and stays a member.\n"
+        "Revoked old (former key 0123456789ab), and replaced the mesh's secret.\n",
+    )

@@ -3,6 +3,8 @@
 import os
 from types import SimpleNamespace
 
+import pytest
+
 from tests.fakes.directory import FakeDirectory
 from tests.unit.router.members.meshes import make_mesh
 from weave_cli.base.names import PeerName
@@ -66,6 +68,18 @@ def test_a_name_revokes_all_keys_of_a_host_and_a_former_key_only_itself():
     assert (shown["host"], shown["peer"]) == (f"before (former key {former[:12]})", "")
 
 
+@pytest.mark.parametrize("has_left", [False, True], ids=["lost its state", "was reset"])
+def test_a_former_nickname_revokes_only_the_former_key(has_left):
+    (one,) = make_mesh("one")
+    former = add_host(one, 2, "old", 10, has_left=has_left)
+    add_host(one, 2, "new", 20)
+    keys, names, shown = plan_revocation(one, "old", {PeerName(2): "new"}, set())
+    assert (keys, names) == ({former}, set())
+    assert (shown["host"], shown["successors"]) == (f"old (former key {former[:12]})", ["new"])
+    shown = plan(one, "new")
+    assert (shown["host"], shown["successors"]) == ("new (also named old)", [])
+
+
 def test_a_nickname_means_the_active_host_rather_than_one_that_has_left():
     one, _ = make_mesh("one", "two")
     add_host(one, 3, "two", 0, has_left=True)
@@ -86,6 +100,7 @@ def test_a_plan_names_the_hosts_that_the_revocation_affects():
         "awaited": ["behind"],
         "unreached": ["behind", "guest"],
         "lockedOut": ["removed"],
+        "successors": [],
         "isDone": False,
     }
 
