@@ -24,9 +24,9 @@ class QueryDispatcher:
     ) -> None:
         """Call `send` once: with the response, or with None if the query is ignored."""
         prepare = partial(self._responder.prepare, query, over_udp=not over_tcp, find_client=lambda: client)
+        sender = " ".join(client.interfaces)  # networks can have the same addresses
 
         async def send_later(reason: Unanswered) -> None:
-            sender = " ".join(client.interfaces)  # networks can have the same addresses
             send(await respond_deferred(query, reason, prepare, self._upstream, sender, over_tcp=over_tcp))
 
         prepared = prepare()
@@ -34,7 +34,7 @@ class QueryDispatcher:
             send(query[:2] + next(prepared.bodies))
         elif prepared is Unanswered.IGNORE:
             send(None)
-        elif self._upstream.reserve(prepared):
+        elif self._upstream.reserve(prepared, sender):
             self._tasks.start(send_later(prepared))
         else:
             send(server_failure(query))

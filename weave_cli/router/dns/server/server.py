@@ -197,7 +197,7 @@ class _RunningServer:
 
     def _defer(self, query: bytes, client: Any, reason: Unanswered) -> bytes | None:
         """Hand a query to the event loop. Called in the UDP thread, which must not block."""
-        if not self._upstream.reserve(reason):
+        if not self._upstream.reserve(reason, read_client_ip(client)):
             return server_failure(query)
         self._event_loop.call_soon_threadsafe(self._relays.start, self._relay(query, client, reason))
         return None

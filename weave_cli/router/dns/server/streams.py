@@ -19,6 +19,7 @@ from weave_cli.router.dns.server.responses import (
     refuse_recursion,
     server_failure,
 )
+from weave_cli.router.dns.server.slots import Slots
 from weave_cli.router.dns.server.upstream import Upstream, respond_deferred
 
 log = logging.getLogger(__name__)
@@ -52,6 +53,8 @@ class StreamService:
         self._clients: set[asyncio.Task[None]] = set()
         #: Connections that are waiting for a query, oldest first.
         self._idle: dict[asyncio.StreamWriter, None] = {}
+        #: Connections that are waiting for a response, and so cannot be evicted.
+        self._busy = Slots(partial(find_capacity, MAX_CONNECTIONS))
 
     async def listen(self, sock: socket.socket) -> asyncio.Server:
         server = await asyncio.start_server(self._accept, sock=sock, backlog=ACCEPT_BATCH)
@@ -104,11 +107,16 @@ class StreamService:
             case Unanswered.ASK_UPSTREAM | Unanswered.WAIT:
                 if not self._may_recurse(client):
                     return refuse_recursion(query, prepared)
-                if not self._upstream.reserve(prepared):
+                if not self._busy.take(sender := read_client_ip(client)):
                     return server_failure(query)
-                return await respond_deferred(
-                    query, prepared, prepare, self._upstream, read_client_ip(client), over_tcp=True
-                )
+                try:
+                    if not self._upstream.reserve(prepared, sender):
+                        return server_failure(query)
+                    return await respond_deferred(
+                        query, prepared, prepare, self._upstream, sender, over_tcp=True
+                    )
+                finally:
+                    self._busy.release(sender)
             case PreparedResponses():
                 return query[:2] + next(prepared.bodies)
 

@@ -93,13 +93,13 @@ class Upstream:
         #: Unresponsive servers that have been logged.
         self._reported: set[str] = set()
 
-    def reserve(self, reason: Unanswered) -> bool:
-        """Take a slot for forwarding or for waiting, from any thread; False if none is free."""
-        return self._slots[reason].take()
+    def reserve(self, reason: Unanswered, sender: str) -> bool:
+        """Take a slot for forwarding or for waiting, from any thread; False if the sender gets none."""
+        return self._slots[reason].take(sender)
 
-    def release(self, reason: Unanswered) -> None:
+    def release(self, reason: Unanswered, sender: str) -> None:
         """Release a slot that was not passed to `forward`."""
-        self._slots[reason].release()
+        self._slots[reason].release(sender)
 
     async def forward(self, query: bytes, sender: str, *, over_tcp: bool) -> bytes:
         """Return the first final response, with the query's ID. The caller must have reserved a slot.
@@ -115,7 +115,7 @@ class Upstream:
             servers = self._loops.choose_servers(sender, started)
             response = await self._query_servers(query, servers, running, over_tcp=over_tcp)
         finally:
-            self.release(Unanswered.ASK_UPSTREAM)
+            self.release(Unanswered.ASK_UPSTREAM, sender)
             self._keep_listening(running)
         if response is None or is_server_failure(response) or read_steady() - started > _REPEAT_AFTER_S:
             self._loops.suspect(sender)
@@ -291,10 +291,10 @@ async def respond_deferred(
     try:
         prepared = await _wait_for_names(prepare)
     finally:
-        upstream.release(reason)
+        upstream.release(reason, sender)
     match prepared:
         case Unanswered.ASK_UPSTREAM:
-            if not upstream.reserve(prepared):
+            if not upstream.reserve(prepared, sender):
                 return server_failure(query)
             return await upstream.forward(query, sender, over_tcp=over_tcp)
         case Unanswered.WAIT:

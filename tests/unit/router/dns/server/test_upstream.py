@@ -267,9 +267,27 @@ def test_silent_upstream_does_not_block_local_names_and_excess_queries_fail_fast
                 udp.send(dns.message.make_query(f"x{number}.example.com.", "A").to_wire())
             response = dns.message.from_wire(udp.recv(512))
             assert response.rcode() == dns.rcode.SERVFAIL
-            assert str(response.question[0].name) == f"x{dns_upstream.MAX_PENDING}.example.com."
+            assert str(response.question[0].name) == f"x{dns_upstream.MAX_PENDING * 3 // 4}.example.com."
             assert addresses(ask(server, "web.weave.local.")) == ["0.0.0.1"]
             assert addresses(ask(server, "web.weave.local.", tcp=True)) == ["0.0.0.1"]
+
+
+def test_unanswered_queries_of_one_client_do_not_fail_another(tmp_path: Path, monkeypatch, caplog) -> None:
+    def behave(query: bytes) -> list[bytes]:
+        return [] if b"\4dead" in query else [respond(query, (_NAME, "A", "IN"), "192.0.2.9")]
+
+    monkeypatch.setattr(dns_upstream, "MAX_PENDING", 8)
+    with (
+        fake_upstream(behave, address="127.0.0.9") as upstream,
+        serving(upstream=("127.0.0.9",), upstream_port=upstream.port, directory=tmp_path) as server,
+        client(server) as noisy,
+    ):
+        for _ in range(10):
+            noisy.send(dns.message.make_query("dead.test.", "A").to_wire())
+        query = dns.message.make_query(_NAME, "A")
+        response = dns.query.udp(query, "127.0.0.1", TIMEOUT_S, server.port, source="127.0.0.2")
+    assert addresses(response) == ["192.0.2.9"]
+    assert caplog.text.count("client 127.0.0.1 has 6 unanswered") == 1
 
 
 class _LateNames(FakeNames):
