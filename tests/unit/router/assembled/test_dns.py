@@ -146,6 +146,30 @@ async def test_restarting_router_serves_former_names_before_its_data_path_is_rea
     assert await host.resolve("web.weave.local") == _MISSING
 
 
+async def test_other_hosts_resolve_a_running_container_during_a_relaunch(mesh):
+    host, other = await mesh.launch(2)
+    addresses = {name: await other.run_container(name) for name in ("web", "job", "renamed")}
+    await settle()
+    await other.stop()
+    await eventually(lambda: not host.knows(other))
+    assert await host.resolve("web.weave.local") == ("NOERROR", [addresses["web"]])
+    await other.start()
+    await eventually(lambda: host.knows(other))
+    await asyncio.sleep(2)  # the new router withdraws the names that are not registered yet
+    assert await host.resolve("web.weave.local") == ("NOERROR", [addresses["web"]])
+
+    await other.remove_container("job")
+    for name in ("web", "renamed"):
+        await other.run_container(name, address=addresses[name])
+    await other.call("DELETE", "/name", fqdn="renamed.weave.local")
+    await settle()
+    assert await host.resolve("job.weave.local") == _MISSING
+    await host.resolve("renamed.weave.local")  # fills the cache
+    await asyncio.sleep(20)
+    assert await host.resolve("renamed.weave.local") == _MISSING
+    assert await host.resolve("web.weave.local") == ("NOERROR", [addresses["web"]])
+
+
 async def test_restarting_router_serves_former_records_for_a_while(mesh):
     (host,) = await mesh.launch(1)
     address = await host.run_container("web")

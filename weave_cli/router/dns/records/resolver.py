@@ -173,6 +173,8 @@ class NameResolver:
 
     def _find_entries(self, name: str, own: OwnService | None) -> Sequence[NameEntry]:
         entries = self._names.find(name)
+        if not entries:  # during a relaunch, a container's record stays while its names are missing
+            entries = list(filter(self._find_endpoints, self._registry.departed.find_name(name)))
         if own:
             entries = [entry for entry in entries if self._is_admitted(entry, own)]
         return self._without_ambiguous_entries(entries)

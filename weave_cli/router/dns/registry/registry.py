@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from collections import deque
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 from typing import Final, NamedTuple
@@ -13,6 +14,7 @@ from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr
 from weave_cli.router.dns.registry.entries import (
+    EntryIndex,
     Identity,
     NameEntry,
     find_newer,
@@ -50,6 +52,9 @@ MAX_ENTRIES: Final = 1 << 18
 #: announcement, and the next periodic gossip may be 30 s away.
 REPEAT_AFTER_S: Final = 3.0
 
+#: Time for a host to restart its router, and for its plugin and proxy to register their names again.
+RELAUNCH_S: Final = 20.0
+
 
 class _Received(NamedTuple):
     """A received message: its entries from known peers, and those among them that were new."""
@@ -82,6 +87,9 @@ class NameRegistry(NameTable, Gossiper):
         #: The gossiper for CHANNEL6.
         self.ipv6 = _Ipv6Gossiper(self)
         self._pending = PendingEntries()
+        self.departed = EntryIndex()
+        """The entries of peers that were stopped a moment ago. Their containers may still be running."""
+        self._departures: deque[tuple[float, list[NameEntry]]] = deque()
         self._unrepeated: set[Identity] = set()
         self._repeat_at: float | None = None
         self._sweep_at: float | None = None
@@ -192,12 +200,16 @@ class NameRegistry(NameTable, Gossiper):
         removed = [
             entry for entry in self._entries.values() if entry.origin in names and entry.origin != self._us
         ]
+        if stopped := [entry for entry in removed if entry.origin not in self.silent]:
+            self.departed.update(stopped)
+            self._departures.append((now + RELAUNCH_S, stopped))
         self._delete(removed)
         self._pending.keep(removed, now, for_s=PENDING_AFTER_LEAVING_S)
 
     def next_wake(self) -> float | None:
         """When to call on_wake; None if nothing is due."""
-        return earliest(self._repeat_at, self._sweep_at, self._pending.check_at)
+        departure_ends_at = self._departures[0][0] if self._departures else None
+        return earliest(self._repeat_at, self._sweep_at, self._pending.check_at, departure_ends_at)
 
     def on_wake(self, now: float) -> None:
         """Repeat recent announcements, add entries of peers that became known, delete old tombstones."""
@@ -210,6 +222,9 @@ class NameRegistry(NameTable, Gossiper):
             self._add_pending(now)
         if self._sweep_at is not None and now >= self._sweep_at:
             self._sweep(now)
+        while self._departures and now >= self._departures[0][0]:
+            self.departed.discard(self._departures.popleft()[1])
+            self.generation += 1
 
     def _sweep(self, now: float) -> None:
         tombstones = [entry for entry in self._entries.values() if not entry.is_alive]
