@@ -28,7 +28,10 @@ _CONNECT_TIMEOUT_S: Final = 5.0
 
 
 class InvitationDialler:
-    """Dials the addresses of `weave invite --dial`, and serves one join request on each connection."""
+    """Dials the addresses of `weave invite --dial`, and serves one join request on each connection.
+
+    It also removes all invitations as they expire.
+    """
 
     def __init__(
         self,
@@ -71,13 +74,16 @@ class InvitationDialler:
     async def _run(self) -> None:
         while True:
             self._has_news.clear()
+            # A clock that is set back would make them valid again.
+            if self._invitations.drop_expired(self._context.unix_time()):
+                self._context.pump.run()
             invitations = self._invitations.list_dialled(self._context.unix_time())
             hosts = {invitation.dial for invitation in invitations if self._is_due(invitation)}
             self._failures = {host: text for host, text in self._failures.items() if host in hosts}
             self._attempts = {host: task for host, task in self._attempts.items() if not task.done()}
             for host in hosts - self._attempts.keys():
                 self._attempts[host] = self._tasks.start(self._dial(host))
-            await wait_for_event(self._has_news, _INTERVAL_S if invitations else None)
+            await wait_for_event(self._has_news, _INTERVAL_S if self._invitations.all else None)
 
     def _is_due(self, invitation: Invitation) -> bool:
         if invitation.uses_left:

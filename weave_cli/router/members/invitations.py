@@ -54,7 +54,6 @@ class Invitations:
         self.changes = 0
 
     def create(self, secret: bytes, *, uses: int, expires: int, now: float, dial: str = "") -> Invitation:
-        self.all = {digest: kept for digest, kept in self.all.items() if kept.expires > now}
         if len(self.list_open(now)) >= _MAX_INVITATIONS:
             raise RouterError(f"this host has {_MAX_INVITATIONS} open invitations; see 'weave invite ls'")
         if dial and sum(bool(other.dial) for other in self.list_open(now)) >= _MAX_DIALLED:
@@ -63,6 +62,13 @@ class Invitations:
         self.all[invitation.digest] = invitation
         self.changes += 1
         return invitation
+
+    def drop_expired(self, now: float) -> bool:
+        """Remove expired invitations, and return whether there were any."""
+        expired = [invitation.id for invitation in self.all.values() if invitation.expires <= now]
+        for invitation_id in expired:
+            self.remove(invitation_id)
+        return bool(expired)
 
     def list_open(self, now: float) -> list[Invitation]:
         return [

@@ -198,3 +198,17 @@ async def test_invited_host_does_not_wait_for_an_inviter_that_was_revoked(mesh):
     await new.start()
     await new.call("POST", "/revoke", host=inviter.nickname)
     assert await new.allocate("web") == "10.32.0.1/12"
+
+
+@pytest.mark.parametrize("loses_power", [False, True])
+async def test_expired_token_stays_invalid_when_the_clock_is_set_back(mesh, loses_power):
+    inviter, new = await start_inviter(mesh)
+    expired, valid = await inviter.invite(seconds=60), await inviter.invite(seconds=600)
+    await asyncio.sleep(63)
+    if loses_power:
+        await inviter.lose_power()
+    asyncio.get_running_loop().epoch -= 300
+    if loses_power:
+        await inviter.start()
+    assert (await new.ask_inviter(expired)).get("refusal") == Refusal.UNKNOWN
+    await new.redeem(valid)

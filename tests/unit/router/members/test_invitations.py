@@ -67,6 +67,7 @@ def test_expired_invitations_make_room_for_new_ones(invitations, monkeypatch):
         invitations.create(b"two", uses=1, expires=2 * _EXPIRES, now=_EXPIRES - 1)
     assert invitations.list_open(_EXPIRES) == []
     second = invitations.create(b"two", uses=1, expires=2 * _EXPIRES, now=_EXPIRES)
+    assert invitations.drop_expired(_EXPIRES) and not invitations.drop_expired(_EXPIRES)
     assert list(invitations.all.values()) == [second]
 
 
