@@ -7,6 +7,7 @@ because a Go router would deliver them to its only bridge. The channel also carr
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import replace
 from typing import Final
@@ -22,6 +23,8 @@ from weave_cli.router.networks.messages import NetworkUpdate, Presence, decode_u
 log = logging.getLogger(__name__)
 
 CHANNEL: Final = "networks"
+#: Time for a returning host to receive the tombstones and to act on them, also with periodic gossip alone.
+RETURN_S: Final = 120.0
 
 
 class NetworkChannel(Gossiper):
@@ -47,6 +50,8 @@ class NetworkChannel(Gossiper):
         self._on_defined = on_defined
         self._to_unix = to_unix
         self._is_owner_away = is_owner_away
+        #: Since when all hosts that own addresses have been present.
+        self._present_since = math.inf if is_owner_away() else -math.inf
         self._networks: dict[str, Definition] = {}
         self.held: dict[str, Held] = {}
         """Maintained by the arbiter."""
@@ -128,24 +133,32 @@ class NetworkChannel(Gossiper):
         self._expire(now)
         return name in self._networks or len(self._networks) < MAX_NETWORKS
 
+    def _needs_old_tombstones(self, now: float) -> bool:
+        """Whether a host that is away, or has just returned, could restore a removed network."""
+        self._present_since = math.inf if self._is_owner_away() else min(self._present_since, now)
+        return now < self._present_since + RETURN_S
+
     def _expire(self, now: float) -> None:
-        """Drop expired tombstones, unless an unreachable peer could restore their networks."""
         expired = [
             name for name, definition in self._networks.items() if definition.is_expired(self._to_unix(now))
         ]
-        if expired and not self._is_owner_away():
+        if not self._needs_old_tombstones(now) and expired:
             for name in expired:
                 del self._networks[name]
                 self.removed.pop(name, None)
                 self.witnessed.discard(name)
             self._on_defined()
 
-    def define(self, name: str, definition: Definition, now: float) -> None:
-        """Create or change a network on all hosts; the version is chosen here."""
+    def add_version(self, name: str, definition: Definition, now: float) -> Definition:
+        """Return the definition as `define` would publish it."""
         before = self._networks.get(name)
         version = next_version(self._to_unix(now), -1 if before is None else before.version)
         origin = version if before is None else min(before.origin, self.networks[name].origin)
-        self._networks[name] = replace(definition, version=version, origin=origin)
+        return replace(definition, version=version, origin=origin)
+
+    def define(self, name: str, definition: Definition, now: float) -> None:
+        """Create or change a network on all hosts; the version is chosen here."""
+        self._networks[name] = self.add_version(name, definition, now)
         if name in self.only_networks and not definition.is_removed:
             self.accepted[name] = self._networks[name]
         self.removed.pop(name, None)
@@ -169,6 +182,8 @@ class NetworkChannel(Gossiper):
         return NetworkUpdate({}, {name: self._networks[name] for name in names if name in self._networks})
 
     def peers_forgotten(self, names: Iterable[PeerName]) -> None:
+        if self._is_owner_away():
+            self._present_since = math.inf
         removed = [name for name in names if self._presences.pop(name, None) is not None]
         if removed:
             self._on_change()
@@ -208,12 +223,13 @@ class NetworkChannel(Gossiper):
                 changed[name] = self._presences[name] = presence
         if changed:
             self._on_change()
-        defined = self._merge_definitions(received.networks, self._to_unix(now), is_announced=is_announced)
+        defined = self._merge_definitions(received.networks, now, is_announced=is_announced)
         return NetworkUpdate(changed, defined) if changed or defined else None
 
     def _merge_definitions(
-        self, received: Mapping[str, Definition], unix_time: float, *, is_announced: bool
+        self, received: Mapping[str, Definition], now: float, *, is_announced: bool
     ) -> dict[str, Definition]:
+        unix_time = self._to_unix(now)
         for name in [
             name for name, definition in received.items() if definition.is_from_the_future(unix_time)
         ]:
@@ -225,11 +241,12 @@ class NetworkChannel(Gossiper):
                     name,
                 )
         # Other peers may keep tombstones that have already expired here.
+        keeps_all = self._needs_old_tombstones(now)
         received = {
             name: definition
             for name, definition in received.items()
             if not definition.is_from_the_future(unix_time)
-            and (name in self._networks or not definition.is_expired(unix_time))
+            and (keeps_all or name in self._networks or not definition.is_expired(unix_time))
         }
         merged = merge_definitions(self._networks, received)
         if len(merged) > MAX_NETWORKS:

@@ -1,7 +1,7 @@
 """Tables of network definitions by name, as gossip and the router's database have them.
 
 Of two definitions with the same name, the higher version wins. A removed network is kept as a tombstone, so
-that a returning host does not restore it. Tombstones expire after a week, once all hosts are reachable.
+that a returning host does not restore it. Tombstones expire after a week, once all hosts have them.
 
 weave 0.2.0 and earlier would assign addresses outside the address range without coordinating with other
 hosts, so networks with such a subnet are in a separate table, which those versions ignore.

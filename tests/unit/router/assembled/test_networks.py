@@ -199,3 +199,44 @@ async def test_network_with_ipv6_needs_a_minimum_mtu(mesh):
     (host,) = await mesh.launch(1, "--mtu=1200")
     with pytest.raises(ApiError, match="the MTU on this host"):
         await host.create_network("shop", option=f"{IPV6_OPTION}=")
+
+
+async def remove_network_during_a_long_absence(host, absent):
+    await host.create_network("old", "10.90.0.0/24")
+    await eventually(absent.router.networks.networks)
+    await absent.stop()
+    await eventually(lambda: not host.knows(absent))
+    await host.call("DELETE", "/network/old")
+    await host.create_network("new", "10.90.0.0/23")
+    asyncio.get_running_loop().epoch += 8 * 86400
+
+
+def list_defined(host):
+    return [entry.name for entry in host.router.networks.networks() if not entry.definition.is_removed]
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+async def test_host_that_was_off_for_over_a_week_does_not_restore_a_removed_network(mesh, restarts):
+    host, absent = await mesh.launch(2)
+    await remove_network_during_a_long_absence(host, absent)
+    if restarts:
+        await host.restart()
+    await absent.start()
+    await asyncio.sleep(40)
+    assert list_defined(host) == list_defined(absent) == ["new"]
+    assert (await host.allocate("_", "10.90.0.0/23")).startswith("10.90.")
+    await asyncio.sleep(200)
+    assert list(await host.list_networks()) == list(await absent.list_networks()) == ["new"]
+
+
+async def test_host_that_joins_during_a_long_absence_learns_of_the_removal(mesh):
+    host, absent = await mesh.launch(2)
+    await remove_network_during_a_long_absence(host, absent)
+    (newcomer,) = mesh.add_hosts(1)
+    await newcomer.start(host.address)
+    await asyncio.sleep(70)
+    await host.stop()
+    await absent.start()
+    await absent.call("POST", "/connect", peer=newcomer.address)
+    await asyncio.sleep(40)
+    assert list_defined(newcomer) == list_defined(absent) == ["new"]

@@ -208,10 +208,19 @@ def test_tombstones_expire_unless_a_host_is_away(node: Node) -> None:
     channel.define("lives", Definition(version=0, subnet="10.32.9.0/24"), NOW)
     later = NOW + TOMBSTONE_S + 1
     assert channel.has_room("job-1", later) and not channel.has_room("new", later)
-    # The returning host's old definition is not restored, and the tombstone can then expire.
+    # A host counts as present before any state is exchanged with it.
+    node.is_owner_away = False
+    state = channel.complete_state(later)
+    assert state is not None and state.networks.keys() > removed.keys()
     old = Definition(version=int(NOW * 1000) - 1, subnet="10.32.8.0/24")
     assert channel.on_gossip(NetworkUpdate({}, {"job-1": old}).encode(NOW), later) is None
+    # A short visit does not count.
+    node.is_owner_away = True
+    channel.peers_forgotten([A])
     node.is_owner_away = False
+    later += 3600
+    assert not channel.has_room("new", later)
+    later += 3600
     assert channel.has_room("new", later)
     assert set(channel.networks) == {"lives"}
     # Other peers may keep sending the tombstones.
