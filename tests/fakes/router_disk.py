@@ -26,6 +26,9 @@ class MemoryStore:
     def save_text(self, key: str, text: str) -> None:
         self.texts[key] = text
 
+    def commit_texts(self, texts: dict[str, str]) -> None:
+        self.texts.update(texts)
+
 
 class JournalStore(Store):
     """A real database with its allocator journal."""

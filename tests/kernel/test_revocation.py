@@ -38,7 +38,9 @@ def test_full_disk_revokes_nothing_and_a_revocation_ends_unencrypted_traffic(rou
             (one.state / "filler").write_bytes(bytes(4 << 20))
         form = {"Content-Type": "application/x-www-form-urlencoded"}
         status, text = one.ask("POST", "/revoke", body="host=host2", headers=form)
+        invited = one.ask("POST", "/invitation")
         (one.state / "filler").unlink()
+        assert invited[0] == 400 and one.ask("GET", "/invitation") == (200, "[]"), invited
         assert status != 200 and "nothing was revoked" in text, text
         assert list_inviters(one).keys() == list_peers(one) == {"host1", "host2"}
 

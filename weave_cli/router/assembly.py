@@ -242,7 +242,10 @@ class Router:
 
     async def connect(self, peers: Sequence[str], *, replace: bool) -> Sequence[str]:
         self._peers.finder.forget(peers)
-        return await self._peers.targets.connect(peers, replace=replace)
+        errors = await self._peers.targets.connect(peers, replace=replace)
+        if not errors:
+            self._context.pump.confirm()
+        return errors
 
     def forget(self, peers: Sequence[str]) -> None:
         self._peers.finder.forget(peers)
@@ -250,6 +253,7 @@ class Router:
         for peer in peers:
             with contextlib.suppress(UsageError):
                 self._datapath.core.connections.expel_host(split_target(peer)[0])
+        self._context.pump.confirm()
 
     async def inquire(self, want: str, about: Sequence[str] = ()) -> list[Mapping[str, Any]]:
         responses = await self._peers.inquiries.ask_all(want, about)
@@ -265,12 +269,12 @@ class Router:
             # A copy of the mesh's first host has no other target.
             await self._peers.targets.connect([original], replace=False)
             replace_name(context.store, context.name, random.SystemRandom())
-            context.pump.run_for_caller()
+            context.pump.confirm()
             return RejoinResult.RENAMED
         if not self._ipam.rejoin():
             return RejoinResult.NOTHING
         context.node.retry(context.clock())
-        context.pump.run_for_caller()
+        context.pump.confirm()
         return RejoinResult.ACCEPTED
 
     async def leave(self) -> None:

@@ -109,6 +109,14 @@ class Pump:
             self._is_running = False
             self._set_timer(delay_s)
 
+    def confirm(self) -> None:
+        """Like `run_for_caller`, for a change that stays in effect if the write fails. The error says so."""
+        try:
+            self.run_for_caller()
+        except StoreError as error:
+            outcome = "the change is in effect, but a restart may undo it until this is fixed"
+            raise StoreError(f"{outcome}: {error.message}", hint=error.hint) from error
+
     def stop(self) -> None:
         self._is_stopped = True
         if self._timer:

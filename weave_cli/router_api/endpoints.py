@@ -285,10 +285,16 @@ def add_name(
     return Call(method="PUT", path=path, form=form, read=responses.check)
 
 
-def remove_names(container: str, address: int | None = None, *, fqdn: str | None = None) -> Call[None]:
-    """Remove a container's DNS names, optionally filtered by address and FQDN. Idempotent."""
+def remove_names(
+    container: str, address: int | None = None, *, fqdn: str | None = None, must_store: bool = False
+) -> Call[None]:
+    """Remove a container's DNS names, optionally filtered by address and FQDN. Idempotent.
+
+    must_store: fail if a restart of the router would bring a name back.
+    """
     parts = () if address is None else (format_address(address),)
-    form = (("fqdn", fqdn),) if fqdn else ()
+    name = (("fqdn", fqdn),) if fqdn else ()
+    form = (*name, *_flags(must_store=must_store))
     return Call(method="DELETE", path=make_path("name", container, *parts), form=form, read=responses.check)
 
 

@@ -35,6 +35,8 @@ class Reason(StrEnum):
     """The claimed address is outside the address range, and in use on this host."""
     NETWORK_IN_USE = "network-in-use"
     """The network cannot be removed because it has containers."""
+    NAME_NOT_STORED = "name-not-stored"
+    """A name was not added or removed, because the database cannot be written."""
     TEMPLATE_FAILED = "template-failed"
     """The report template is valid, but its execution failed."""
 

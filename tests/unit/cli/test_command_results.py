@@ -13,6 +13,8 @@ from weave_cli.cli import root
 from weave_cli.cli.commands.ps_actions import AttachedInterface
 from weave_cli.deploy import router_call
 from weave_cli.net.addresses import parse_cidr
+from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
+from weave_cli.router_api.sync import RouterClient
 
 Output = pytest.CaptureFixture[str]
 
@@ -236,6 +238,20 @@ def test_dns_remove_reports_each_error_and_still_succeeds(
         "cannot remove box.weave.local for 10.2.1.1: disk is full",
         "cannot remove box.weave.local for 10.2.1.3: read-only",
     ]
+
+
+@pytest.mark.parametrize("action", ["add", "remove"])
+def test_dns_commands_fail_if_the_name_cannot_be_stored(
+    api: CannedRouterApi, monkeypatch: pytest.MonkeyPatch, capsys: Output, action: str
+) -> None:
+    def refuse(*_: Any, **__: Any) -> None:
+        raise RequestRefusedError("disk is full", Reason.NAME_NOT_STORED, hint="Free some space.")
+
+    api.answers["GET /domain"] = (200, "weave.local.")
+    monkeypatch.setattr(RouterClient, "add_name" if action == "add" else "remove_names", refuse)
+    assert root.run([f"dns-{action}", "10.2.1.1", "-h", "box.weave.local"]) == 1
+    message = f"cannot {action} box.weave.local for 10.2.1.1: disk is full"
+    assert capsys.readouterr().err == f"{message}\nFree some space.\n"
 
 
 def test_dns_remove_reports_a_disabled_weavedns_once(api: CannedRouterApi, capsys: Output) -> None:

@@ -27,6 +27,7 @@ from weave_cli.router_api.dns_client import (
     encode_query,
     resolve_addresses,
 )
+from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 from weave_cli.router_api.report.limited_names import LimitedNames, read_limited_names
 from weave_cli.router_api.responses import NoDnsError
 from weave_cli.router_api.sync import RouterClient
@@ -67,7 +68,7 @@ def dns_add(*, arguments: tuple[str, ...], fqdn: str | None) -> int:
         try:
             api.add_name(owner, address, fqdn, check_alive=running is not None, keep=running is not None)
         except RouterError as error:
-            errors.append(f"cannot add {fqdn} for {format_address(address)}: {error.message}")
+            errors.append(_explain_failure(f"add {fqdn}", address, error))
     if errors and domain is not None:  # a disabled weaveDNS was reported above
         return report_no_effect("\n".join(errors))
     return ExitStatus.SUCCESS
@@ -77,13 +78,22 @@ def dns_remove(*, arguments: tuple[str, ...], fqdn: str | None) -> None:
     addresses, container = _split_arguments(arguments, fqdn)
     api, domain = _get_router()
     running = _find_container(container)
+    owner = running.id if running else EXTERN_OWNER
     for address in addresses or _list_addresses(running):
         try:
-            api.remove_names(running.id if running else EXTERN_OWNER, address, fqdn=fqdn)
-        except RouterError as error:  # the exit status stays 0, because scripts rely on it
+            api.remove_names(owner, address, fqdn=fqdn, must_store=running is not None)
+        except RouterError as error:
+            message = _explain_failure(f"remove {fqdn or 'names'}", address, error)
             if domain is not None:  # a disabled weaveDNS was reported above
-                message = f"cannot remove {fqdn or 'names'} for {format_address(address)}: {error.message}"
                 get_output().notice(message, NoticeCode.NOTHING_TO_DO)
+
+
+def _explain_failure(action: str, address: int, error: RouterError) -> str:
+    """Raise RouterError for a failed write. Other errors keep the exit status 0, on which scripts rely."""
+    message = f"cannot {action} for {format_address(address)}: {error.message}"
+    if isinstance(error, RequestRefusedError) and error.reason is Reason.NAME_NOT_STORED:
+        raise RouterError(message, hint=error.hint) from error
+    return message
 
 
 def dns_lookup(*, name: str) -> None:

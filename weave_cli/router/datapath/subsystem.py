@@ -61,7 +61,7 @@ class DataPathSubsystem(Subsystem):
             chosen=options.ipv6_subnet,
         )
         self.exposures = ExposureManager(
-            context.store, self.core.upkeep.set_exposures, context.pump.run_for_caller, self.ipv6_subnets
+            context.store, self.core.upkeep.set_exposures, context.pump.confirm, self.ipv6_subnets
         )
         self.channels = {ipv6_notice.CHANNEL: self.ipv6, MTU_CHANNEL: self.mtu.channel}
 

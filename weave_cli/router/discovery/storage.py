@@ -33,6 +33,7 @@ class Storage:
     def __init__(self, store: Store, directory: Path | None) -> None:
         self._store = store
         self._directory = directory
+        self.has_file = directory is not None
         self._saved = store.find_text(DATABASE_KEY) or "{}"
 
     def load(self) -> State:

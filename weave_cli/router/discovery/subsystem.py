@@ -160,7 +160,7 @@ class DiscoverySubsystem(Subsystem, Gossiper):
                     network.subscription = self._subscribe(settings, *network.subscription.expected)
             self._step()
             self._wake.set()
-            self._context.pump.run_for_caller()
+            self._commit()
 
     async def disable(self, name: str) -> None:
         async with self._lock:
@@ -168,7 +168,13 @@ class DiscoverySubsystem(Subsystem, Gossiper):
                 self._save_settings(name, None)
                 await self._networks.pop(name).server.stop()
                 self._save()
-                self._context.pump.run_for_caller()
+                self._commit()
+
+    def _commit(self) -> None:
+        if self._storage.has_file:  # the database only has a copy
+            self._context.pump.run()
+        else:
+            self._context.pump.confirm()
 
     def list_networks(self) -> list[DiscoveryStatus]:
         return [self._make_status(name, network) for name, network in sorted(self._networks.items())]

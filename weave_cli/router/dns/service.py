@@ -68,23 +68,22 @@ class NameRecordService:
         self._pump()
 
     async def add_persistent(self, hostname: str, owner: str, address: Address) -> None:
-        """Register a name that survives router restarts for as long as its owner has the address."""
+        """Register a name that survives router restarts for as long as its owner has the address.
+
+        Raises StoreError, and then adds nothing.
+        """
         link = 0
         if owner not in (EXTERN_OWNER, EXPOSE_OWNER):
             links = (await _map_addresses()).get(address, ())
             link = links[0] if len(links) == 1 else 0
-        self.add(hostname, owner, address)
-        if not is_in_domain(hostname, self.domain):
-            return
-        if link or owner in (EXTERN_OWNER, EXPOSE_OWNER):
+        if is_in_domain(hostname, self.domain) and (link or owner in (EXTERN_OWNER, EXPOSE_OWNER)):
             subnet = self._registry.find_local_subnet(owner, address)
             local_subnet = "" if subnet is None else str(subnet)
-            self._persistent.add(
-                PersistentName(
-                    hostname=hostname, owner=owner, address=address, link=link, local_subnet=local_subnet
-                )
+            name = PersistentName(
+                hostname=hostname, owner=owner, address=address, link=link, local_subnet=local_subnet
             )
-            self._pump()
+            self._persistent.add(name, must_store=owner != EXPOSE_OWNER)  # `weave expose` ignores errors
+        self.add(hostname, owner, address)
 
     async def recall(self, exposed: Collection[int]) -> None:
         """Register the names that a previous run stored. `exposed` are the host's own addresses."""
@@ -93,10 +92,18 @@ class NameRecordService:
             self.add(name.hostname, name.owner, Address(name.address), local_subnet=name.subnet)
         self._pump()
 
-    def remove(self, *, hostname: str | None, container: str | None, address: Address | None) -> None:
+    def remove(
+        self,
+        *,
+        hostname: str | None,
+        container: str | None,
+        address: Address | None,
+        must_store: bool = False,
+    ) -> None:
+        """Remove names. Without `must_store` that cannot fail, because their address may be reassigned."""
+        self._persistent.remove(hostname, container, address, must_store=must_store)
         self._registry.remove(hostname=hostname, container=container, address=address, now=self._clock())
         self._former.remove(hostname, container, address)
-        self._persistent.remove(hostname, container, address)
         self._pump()
 
     def records(self) -> Sequence[NameEntry]:

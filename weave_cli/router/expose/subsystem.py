@@ -137,10 +137,10 @@ class ExposeSubsystem(Subsystem):
         """Remove an exposure. It is not an error if there is none."""
         await self._is_started.wait()
         async with self._changing:
-            try:
+            with suppress(StoreError):
                 self._forget(name)
-            finally:
-                await self._apply()
+            await self._apply()
+            self._context.pump.confirm()
 
     async def list_exposures(self) -> list[ExposureStatus]:
         """Like `report`, but wait until a starting router has restored them."""

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from typing import Any
 
 from aiohttp import web
 
-from weave_cli.base.errors import UsageError
+from weave_cli.base.errors import StoreError, UsageError
 from weave_cli.base.json_values import format_compact
 from weave_cli.base.names import EXPOSE_OWNER, EXTERN_OWNER
 from weave_cli.net.addresses import format_address, is_address6, parse_any_address, parse_any_cidr
@@ -19,6 +20,7 @@ from weave_cli.router.http.parameters import accepts_json, read_flag, read_form,
 from weave_cli.router_api.compose_services import parse_services
 from weave_cli.router_api.container_records import format_record, parse_record
 from weave_cli.router_api.discovery import parse_details
+from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 
 
 class NameRoutes:
@@ -80,7 +82,8 @@ class NameRoutes:
             raise UsageError("no name given: the parameter fqdn is missing")
         owner = request.match_info["container"]
         if owner in (EXTERN_OWNER, EXPOSE_OWNER) or read_flag(form, "keep"):
-            await self._names.add_persistent(_absolute(fqdn), owner, address)
+            with _refusing_unstored():
+                await self._names.add_persistent(_absolute(fqdn), owner, address)
             return web.Response(status=204)
         self._names.add(
             _absolute(fqdn),
@@ -93,9 +96,12 @@ class NameRoutes:
 
     async def remove(self, request: web.Request) -> web.Response:
         address = parse_any_address(request.match_info["ip"]) if "ip" in request.match_info else None
-        fqdn = (await read_form(request)).get("fqdn")
+        form = await read_form(request)
+        fqdn = _absolute(form["fqdn"]) if form.get("fqdn") else None
         container = request.match_info.get("container")
-        self._names.remove(hostname=_absolute(fqdn) if fqdn else None, container=container, address=address)
+        must_store = container == EXTERN_OWNER or read_flag(form, "must-store")
+        with _refusing_unstored():
+            self._names.remove(hostname=fqdn, container=container, address=address, must_store=must_store)
         return web.Response(status=204)
 
     async def containers(self, request: web.Request) -> web.Response:
@@ -129,6 +135,15 @@ class NameRoutes:
             )
         self._names.put_services(services)
         return web.Response(status=204)
+
+
+@contextmanager
+def _refusing_unstored() -> Iterator[None]:
+    """Only these routes have the reason: clients take any but `other` as a final refusal of an address."""
+    try:
+        yield
+    except StoreError as error:
+        raise RequestRefusedError(error.message, Reason.NAME_NOT_STORED, hint=error.hint) from error
 
 
 def _read_json(form: Mapping[str, Any], name: str) -> object:

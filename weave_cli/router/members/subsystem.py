@@ -5,8 +5,8 @@ from __future__ import annotations
 import logging
 import math
 import os
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -182,10 +182,10 @@ class MembersSubsystem(Subsystem):
             dial=dialled,
         )
         text = join_token.format_token(token)
-        invitation = self._invitations.create(
-            token.secret, uses=uses, expires=token.expires, now=now, dial=dial
-        )
-        self._context.pump.run_for_caller()
+        with self._changing_invitations():
+            invitation = self._invitations.create(
+                token.secret, uses=uses, expires=token.expires, now=now, dial=dial
+            )
         self._dialler.wake()
         log.info("created invitation %s", invitation.id)
         return _describe(invitation, text)
@@ -211,9 +211,22 @@ class MembersSubsystem(Subsystem):
         return [*map(_describe, self._invitations.list_open(self._context.unix_time()))]
 
     def remove_invitation(self, invitation_id: str) -> None:
-        if not self._invitations.remove(invitation_id):
-            raise RouterError("this host has no invitation with that ID; see 'weave invite ls'")
-        self._context.pump.run_for_caller()
+        with self._changing_invitations():
+            if not self._invitations.remove(invitation_id):
+                raise RouterError("this host has no invitation with that ID; see 'weave invite ls'")
+
+    @contextmanager
+    def _changing_invitations(self) -> Iterator[None]:
+        """Store a change, or undo it and raise StoreError."""
+        before = dict(self._invitations.all)
+        yield
+        try:
+            self._context.pump.run_for_caller()
+        except StoreError:
+            self._invitations.all = before
+            self._invitations.changes += 1
+            self._context.pump.run()  # the file may have been written before the database failed
+            raise
 
     def _answer_join(self, sealed: bytes, source: str) -> bytes:
         now = self._context.unix_time()

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 import logging
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Final
@@ -130,9 +130,8 @@ class NetworkDirectory:
 
     def save(self) -> None:
         """Store the current definitions."""
-        tables = encode_tables(self._channel.latest)
-        for key in _KEYS:
-            self._store.save_text(key, json.dumps(tables.get(key, {})))
+        for key, text in _encode_texts(self._channel.latest).items():
+            self._store.save_text(key, text)
         rows = encode_definitions({name: held.definition for name, held in self._channel.held.items()})
         for name, held in self._channel.held.items():
             rows[name]["yieldsTo"] = held.yields_to
@@ -193,7 +192,7 @@ class NetworkDirectory:
             placement.subnet, placement.allocated_from
         )
         decode_definition(Json(encode_definition(definition)))  # peers would close the connection
-        self._channel.define(name, definition, self._clock())
+        self._define(name, definition)
         self._requests[name] = self._channel.latest[name]
         self._pump()
         if subnet or self._default is None or not placement.subnet.network.overlaps(self._default.network):
@@ -209,6 +208,9 @@ class NetworkDirectory:
         if latest is None or latest.is_removed:
             raise UsageError(f"there is no network {name!r:.80}")
         self._check_listed(name)
+        if self._channel.list_unaccepted(name):
+            accepted = encode_definitions({**self._channel.accepted, name: latest})
+            self._store.commit_texts({_ACCEPTED_KEY: json.dumps(accepted)})
         log.info("the operator accepts network %s with subnet %s", name, latest.subnet)
         self._requests[name] = latest
         self._channel.accept(name)
@@ -273,8 +275,16 @@ class NetworkDirectory:
         removed = Definition(
             version=0, subnet=known.subnet, is_removed=True, allocated_from=known.allocated_from
         )
-        self._channel.define(name, removed, self._clock())
+        self._define(name, removed)
         self._pump()
+
+    def _define(self, name: str, definition: Definition) -> None:
+        """Store a definition first, because other hosts apply it at once. Raises StoreError."""
+        channel = self._channel
+        now = self._clock()
+        latest = {**channel.latest, name: channel.add_version(name, definition, now)}
+        self._store.commit_texts(_encode_texts(latest))
+        channel.define(name, definition, now)
 
     def _key(self, name: str) -> str:
         return network_key(name, self._channel.find_wanted(name))
@@ -381,3 +391,8 @@ class NetworkDirectory:
 
     def _reserved(self) -> list[Cidr]:
         return [network.reserved for network in self._active()]
+
+
+def _encode_texts(definitions: Mapping[str, Definition]) -> dict[str, str]:
+    tables = encode_tables(definitions)
+    return {key: json.dumps(tables.get(key, {})) for key in _KEYS}

@@ -100,7 +100,7 @@ class NetworksSubsystem(Subsystem):
             default=options.default_subnet,
             nickname_of=context.node.nickname_of,
             clock=context.clock,
-            pump=context.pump.run_for_caller,
+            pump=context.pump.run,
             survey=lambda: survey_blocks(inquiries, whole, context.node.nickname_of),
             list_available=addresses.list_available,
             find_mtu=upkeep.find_mtu,

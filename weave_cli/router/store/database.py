@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import re
 import sqlite3
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, Protocol
 
@@ -118,6 +118,17 @@ class Store:
 
     def save_text(self, key: str, text: str) -> None:
         self.queue(SAVE_TEXT, key, text)
+
+    def commit_texts(self, texts: Mapping[str, str]) -> None:
+        """Store a change before it takes effect. If that fails, it is not kept for the next commit."""
+        count = len(self._queue)
+        for key, text in texts.items():
+            self.save_text(key, text)
+        try:
+            self.commit()
+        except StoreError:
+            del self._queue[count:]
+            raise
 
     def queue(self, sql: str, *values: object) -> None:
         self._queue.append((sql, values))

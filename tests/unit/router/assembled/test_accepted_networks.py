@@ -3,7 +3,9 @@
 import asyncio
 from dataclasses import replace
 
-from tests.unit.router.assembled.hosts import eventually
+import pytest
+
+from tests.unit.router.assembled.hosts import ApiError, eventually
 from weave_cli.net.networks import derive_isolated_network
 
 _ONLY_EDGE = "--only-networks=edge"
@@ -32,7 +34,12 @@ async def test_a_network_keeps_its_subnet_and_devices_until_the_operator_accepts
     await home.lose_power()
     await home.start(_ONLY_EDGE)
     assert await read_applied() == ("isolate-containers:edge", "10.32.1.0/24", True)
+    home.set_writable(False)
+    with pytest.raises(ApiError, match="cannot write"):
+        await home.call("POST", "/network/edge/accept")
+    home.set_writable(True)
     await asyncio.sleep(30)
+    assert home.router._shared_networks.channel.list_unaccepted("edge")
     assert (await server.list_networks())["edge"]["subnet"] == "10.32.2.0/24", "home does not dispute it"
 
     await home.call("DELETE", "/realm/isolate-containers:edge")

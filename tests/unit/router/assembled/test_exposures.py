@@ -200,7 +200,7 @@ async def test_change_and_repair_keep_the_other_exposures(mesh):
     with pytest.raises(ApiError, match="cannot write"):
         await host.call("PUT", "/exposure/bank", allow_from="192.168.1.0/24")
     assert [row["AllowFrom"] for row in host.report()["Exposures"]] == [[], []]
-    with pytest.raises(ApiError, match="cannot write"):
+    with pytest.raises(ApiError, match=r"the change is in effect.*cannot write"):
         await host.call("DELETE", "/exposure/bank")
     assert list_addresses(host) == ["10.32.1.1/24"]
     host.set_writable(True)

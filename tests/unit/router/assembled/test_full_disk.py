@@ -4,14 +4,21 @@ import asyncio
 
 import pytest
 
-from tests.unit.router.assembled.hosts import ApiError, eventually
+from tests.unit.router.assembled.hosts import ApiError, eventually, settle
 from weave_cli.base.errors import StoreError
+from weave_cli.net.addresses import parse_address
 from weave_cli.net.join_messages import BUSY
+from weave_cli.router.dns import service
 from weave_cli.router.members import storage
 
 
 def refuse(*_):
     raise StoreError("cannot write members.json", hint="Free some space.")
+
+
+async def change_without_storing(host, method, path, **form):
+    with pytest.raises(ApiError, match=r"the change is in effect, but a restart may undo it.*cannot write"):
+        await host.call(method, path, **form)
 
 
 async def test_routes_names_and_listings_stay(mesh):
@@ -50,7 +57,7 @@ async def test_new_host_does_not_divide_the_range_again(mesh):
     (new,) = mesh.add_hosts(1)
     await new.start()
     server.set_writable(False)
-    await server.call("POST", "/connect", peer=new.address)
+    await change_without_storing(server, "POST", "/connect", peer=new.address)
     await asyncio.sleep(1)
     request = asyncio.create_task(new.allocate("first"))
     await asyncio.sleep(3)
@@ -80,7 +87,7 @@ async def test_admission_is_not_announced_before_it_is_stored(mesh):
     (new,) = mesh.add_hosts(1)
     token = await server.invite()
     server.set_writable(False)
-    await server.call("POST", "/forget", peer=new.address)
+    await change_without_storing(server, "POST", "/forget", peer=new.address)
     assert await new.ask_inviter(token) == BUSY
     await asyncio.sleep(1)
     assert new.nickname not in home.list_members()
@@ -97,7 +104,7 @@ async def test_revocation_takes_effect_only_once_it_is_stored(mesh, monkeypatch)
     assert raised.value.hint == "Free some space."
 
     server.set_writable(False)
-    await server.call("POST", "/forget", peer="127.0.0.9")
+    await change_without_storing(server, "POST", "/forget", peer="127.0.0.9")
     with pytest.raises(ApiError, match="nothing was revoked"):
         await server.call("POST", "/revoke", host=home.nickname)
     server.set_writable(True)
@@ -108,3 +115,73 @@ async def test_revocation_takes_effect_only_once_it_is_stored(mesh, monkeypatch)
     with pytest.raises(ApiError, match="the host is revoked here, but other hosts learn of it only when"):
         await server.call("POST", "/revoke", host=home.nickname)
     assert home.nickname not in server.list_members()
+
+
+async def test_names_that_cannot_be_stored_are_neither_added_nor_removed(mesh, monkeypatch):
+    host, other = await mesh.launch(2)
+    monkeypatch.setattr(service, "map_container_addresses", lambda: {parse_address("10.32.0.9"): [7]})
+    await host.call("PUT", "/name/weave:extern/192.0.2.5", fqdn="nas.weave.local")
+    await host.call("PUT", "/name/c1/10.32.0.9", fqdn="db.weave.local", keep=True)
+    host.set_writable(False)
+    for method, path, form in (
+        ("PUT", "weave:extern/192.0.2.7", {"fqdn": "printer.weave.local"}),
+        ("PUT", "c1/10.32.0.9", {"fqdn": "store.weave.local", "keep": True}),
+        ("DELETE", "weave:extern/192.0.2.5", {}),
+        ("DELETE", "c1/10.32.0.9", {"must_store": True}),
+    ):
+        with pytest.raises(ApiError, match="cannot write"):
+            await host.call(method, f"/name/{path}", **form)
+    await settle()
+    assert host.list_names() == other.list_names() == {"nas", "db"}
+
+    # The names of containers follow them in any case.
+    await host.call("DELETE", "/name/c1")
+    await host.call("PUT", "/name/c2/10.32.0.9", fqdn="web.weave.local")
+    assert host.list_names() == {"nas", "web"}
+    await host.restart()
+    assert host.list_names() == {"nas"}
+
+
+async def test_networks_that_cannot_be_stored_are_neither_created_nor_removed(mesh):
+    host, other = await mesh.launch(2)
+    await host.create_network("shop")
+    await settle()
+    before = await host.list_networks()
+    host.set_writable(False)
+    for method, name in (("PUT", "blog"), ("DELETE", "shop")):
+        with pytest.raises(ApiError, match="cannot write"):
+            await host.call(method, f"/network/{name}")
+    await asyncio.sleep(2)
+    assert await host.list_networks() == await other.list_networks() == before
+    await host.restart()
+    assert await host.list_networks() == before
+    await host.create_network("blog")
+
+
+async def test_invitations_that_cannot_be_stored_are_neither_created_nor_removed(mesh, monkeypatch):
+    (host,) = await mesh.launch(1, is_encrypted=True)
+    await host.invite()
+    (kept,) = await host.call("GET", "/invitation")
+    with monkeypatch.context() as patches:
+        patches.setattr(storage, "write_secret_file", refuse)
+        for method, path in (("POST", "/invitation"), ("DELETE", f"/invitation/{kept['id']}")):
+            with pytest.raises(ApiError, match="cannot write"):
+                await host.call(method, path)
+            assert await host.call("GET", "/invitation") == [kept]
+
+    host.set_writable(False)  # the file is written, and then the database fails
+    await change_without_storing(host, "POST", "/forget", peer="127.0.0.9")
+    with pytest.raises(ApiError, match="cannot write"):
+        await host.invite()
+    await host.lose_power()
+    await host.start()
+    assert await host.call("GET", "/invitation") == [kept]
+
+
+async def test_discovery_needs_only_its_settings_file(mesh):
+    (host,) = await mesh.launch(1)
+    host.set_writable(False)
+    await host.enable_discovery()
+    await host.lose_power()
+    await host.start()
+    assert (await host.read_discovery())["network"] == "weave"

@@ -49,7 +49,10 @@ class PersistentName:
 
 
 class PersistentNames:
-    """The persistent names. Every change is written to the store; the caller commits it."""
+    """The persistent names. Every change is written to the store.
+
+    The caller commits it, unless it `must_store`: then it is committed at once, or fails with StoreError.
+    """
 
     def __init__(self, store: Store, boot: str | None = None) -> None:
         self._store = store
@@ -60,14 +63,16 @@ class PersistentNames:
         """Whether `recall` needs the addresses of containers."""
         return any(name.link for name in self._names)
 
-    def add(self, name: PersistentName) -> None:
+    def add(self, name: PersistentName, *, must_store: bool = False) -> None:
         """Store a name. A container's name must have its `link` set."""
         name = replace(name, boot=self._boot if name.link else "")
-        self._replace([*self._others(name.hostname, name.owner, name.address), name])
+        self._replace([*self._others(name.hostname, name.owner, name.address), name], must_store=must_store)
 
-    def remove(self, hostname: str | None, owner: str | None, address: int | None) -> None:
+    def remove(
+        self, hostname: str | None, owner: str | None, address: int | None, *, must_store: bool = False
+    ) -> None:
         """Delete the names that match all filters; None matches everything."""
-        self._replace(self._others(hostname, owner, address))
+        self._replace(self._others(hostname, owner, address), must_store=must_store)
 
     def make_local(self, owner: str, address: int, subnet: Cidr) -> None:
         """Record that the network of this address exists only on this host."""
@@ -107,10 +112,14 @@ class PersistentNames:
             or (address is not None and address not in (name.address, find_ipv4(name.address)))
         ]
 
-    def _replace(self, names: list[PersistentName]) -> None:
+    def _replace(self, names: list[PersistentName], *, must_store: bool = False) -> None:
         if names != self._names:
+            text = json.dumps([_encode_name(name) for name in names])
+            if must_store:
+                self._store.commit_texts({_KEY: text})
+            else:
+                self._store.save_text(_KEY, text)
             self._names = names
-            self._store.save_text(_KEY, json.dumps([_encode_name(name) for name in names]))
 
 
 def _encode_name(name: PersistentName) -> dict[str, Any]:
