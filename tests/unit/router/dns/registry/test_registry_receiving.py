@@ -90,6 +90,7 @@ def test_names_of_a_briefly_absent_peer_return_with_it(harness: RegistryHarness)
     harness.directory.nicknames[OTHER] = "two"
     harness.registry.on_wake(NOW + 13)
     assert harness.registry.entries() == sorted(many(), key=storage_order)
+    harness.registry.on_wake(NOW + 60)
     assert harness.registry.next_wake() is None
 
 
