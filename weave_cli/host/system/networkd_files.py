@@ -23,6 +23,8 @@ _DIRECTORIES: Final = tuple(
 )
 #: Our devices have no value that the operator could have listed for these keys of [Match].
 _HARDWARE_KEYS: Final = ("MACAddress", "PermanentMACAddress", "Path", "WLANInterfaceType", "SSID", "BSSID")
+#: Present in systemd before 251, which ignores `Kind=`. A helper container cannot run the host's systemctl.
+_OLD_LIBRARIES: Final = ("libsystemd-shared-2[0-4][0-9]*.so", "libsystemd-shared-250*.so")
 
 #: A device's values for the keys of [Match].
 _Device = Mapping[str, str | None]
@@ -39,6 +41,9 @@ class _NetworkFile:
 def find_overridden_file(our_file: str) -> str | None:
     """Return a file that would make networkd manage one of our devices, if `our_file` did not prevent it."""
     files = [_read_network_file(path) for path in _list_files(_DIRECTORIES, "*.network")]
+    if any(_list_files(("/usr/lib/systemd", "/lib/systemd"), name) for name in _OLD_LIBRARIES):
+        for file in files:
+            file.patterns.pop("Kind", None)
     others = [file for file in files if file.path != our_file]
     for device in _list_sample_devices():
         path = _find_managing_file(others, device)

@@ -185,6 +185,26 @@ def test_networkd_is_reloaded_once_if_it_would_take_our_devices(
     assert "/systemd/network/z.network matches" in notice
 
 
+@pytest.mark.parametrize(
+    ("library", "match", "is_reloaded"),
+    [
+        ("lib/systemd/libsystemd-shared-249.so", "Type=ether\nKind=!*", True),
+        ("usr/lib/systemd/libsystemd-shared-250.so", "Type=ether\nKind=!*", True),
+        ("usr/lib/systemd/libsystemd-shared-251.4-1.so", "Type=ether\nKind=!*", False),
+        ("lib/systemd/libsystemd-shared-249.so", "Name=en*\nKind=!*", False),
+        ("lib/systemd/libsystemd-shared-249.so", "Kind=bridge", False),  # no condition is left
+    ],
+)
+def test_systemd_before_251_ignores_the_kind(
+    root: Path, reloads: list[str], library: str, match: str, is_reloaded: bool
+) -> None:
+    write_networkd_files(root, {"etc/z.network": f"[Match]\n{match}\n"})
+    (root / library).parent.mkdir(parents=True)
+    (root / library).touch()
+    network_managers.configure(FakeReporter())
+    assert bool(reloads) == is_reloaded
+
+
 def test_absolute_links_are_followed_within_the_host(root: Path, reloads: list[str]) -> None:
     write_networkd_files(root, {"usr/all.example": ALL})
     (root / "usr/lib/systemd/network/all.network").symlink_to("/usr/lib/systemd/network/all.example")
