@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import os
 import shutil
+from contextlib import nullcontext
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -149,6 +151,15 @@ def test_files_of_a_removed_package_are_left_alone(root: Path) -> None:
     shutil.rmtree(root / "usr")
     firewalld.accept_bridges()
     assert list((root / "etc/firewalld").rglob("*")) == [root / "etc/firewalld/zones"]
+
+
+def test_a_running_firewalld_may_have_its_files_elsewhere(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    shutil.rmtree(root / "usr")
+    own(root, "docker").write_text(TRUSTED)
+    service = SimpleNamespace(call=lambda _, method, *__: "public" if method == "getDefaultZone" else "")
+    monkeypatch.setattr(firewalld, "open_object", lambda *_: nullcontext(service))
+    firewalld.accept_bridges()
+    assert read_zones(firewalld.INTERFACES) == dict.fromkeys(OURS, "docker")
 
 
 def test_reset_removes_our_bindings_after_the_package_was_removed(root: Path) -> None:
