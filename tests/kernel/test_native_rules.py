@@ -105,6 +105,16 @@ def test_only_the_chain_with_such_a_rule_is_unknown(host: Host) -> None:
     assert call_in(host.namespace, lambda: iptables.find_repairs(FirewallFacts(), NFT)) == []
 
 
+@pytest.mark.parametrize("comment", ["", "comment blocklist"])
+def test_a_drop_by_a_set_is_not_the_chains_policy(host: Host, comment: str) -> None:
+    nft(host, "add set ip filter blocked { type ipv4_addr ; }")
+    nft(host, f"add rule ip filter FORWARD ip saddr @blocked drop {comment}")
+    host.run(f"{NFT} -A FORWARD -j DROP")
+    *theirs, policy = list_chain(host, "ip filter FORWARD")
+    assert call_in(host.namespace, lambda: [iptables.ensure_rules(_EXPOSED) for _ in range(2)]) == [True, False]
+    assert list_chain(host, "ip filter FORWARD")[1:] == [*theirs, "jump WEAVE-ROUTED", policy]
+
+
 def test_a_chain_may_have_a_name_that_is_too_long_for_iptables(host: Host) -> None:
     chain = "ip filter allow_from_the_management_network"
     nft(host, f"add chain {chain}")

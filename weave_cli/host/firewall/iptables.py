@@ -25,7 +25,7 @@ from weave_cli.host.firewall.conntrack import remove_unmasqueraded
 from weave_cli.host.firewall.facts import Exposure, FirewallFacts
 from weave_cli.host.firewall.kernel_modules import MissingModulesError, find_missing_modules
 from weave_cli.host.firewall.listed_rules import split_listing
-from weave_cli.host.firewall.native_rules import INCOMPATIBLE_MARK, delete_rules, describe_chain, find_jumps
+from weave_cli.host.firewall.native_rules import INCOMPATIBLE_MARK, correct_drops, delete_rules, describe_chain, find_jumps
 from weave_cli.host.firewall.nftables import (
     GATEWAY_TABLE,
     has_docker_table,
@@ -350,7 +350,11 @@ def _list_chain(backend: str, table: str, chain: str) -> list[str]:
 
 
 def _list_at_once(backend: str, table: str, *chain: str) -> list[str]:
-    return split_listing(_run("read", [backend, "-w", "-t", table, "-S", *chain]))
+    listing = split_listing(_run("read", [backend, "-w", "-t", table, "-S", *chain]))
+    if backend not in _LEGACY_TABLES:
+        with suppress(HostError):  # the default program may be the legacy one, on a kernel without nftables
+            return correct_drops(_family_of(backend), table, listing)
+    return listing
 
 
 def _delete_unreadable_jumps(backend: str, table: str, listing: Sequence[str], plan: list[str]) -> list[str]:

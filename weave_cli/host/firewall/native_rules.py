@@ -6,7 +6,8 @@ only the order of its jumps and final verdicts, so every other rule is described
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+import re
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from weave_cli.host.firewall.nftables import FAMILIES, NETLINK_NETFILTER
@@ -24,6 +25,7 @@ from weave_cli.host.netlink.netlink_socket import (
 INCOMPATIBLE_MARK: Final = "# incompatible chain"
 #: Stands for the conditions of a rule, and for any target except another chain.
 _UNKNOWN: Final = "--unknown"
+_PLAIN_DROP: Final = re.compile(r'-A (?!WEAVE)(\S+)( -m comment --comment ("[^"]*"|\S+))? -j DROP')
 
 # From linux/netfilter.h and linux/netfilter/nf_tables.h.
 _SUBSYSTEM: Final = 10
@@ -66,6 +68,17 @@ def describe_chain(family: str, table: str, chain: str) -> list[str]:
         f"-N {chain}" if policy is None else f"-P {chain} {'DROP' if policy == _DROP else 'ACCEPT'}",
         *(f"-A {chain} {rule.text}" for rule in _read_rules(family, table, chain)),
     ]
+
+
+def correct_drops(family: str, table: str, listing: Sequence[str]) -> list[str]:
+    """iptables 1.8.9 omits lookups in sets, so `ip saddr @set drop` seems to drop all. Raises HostError."""
+    lines = list(listing)
+    for chain in {match[1] for match in map(_PLAIN_DROP.fullmatch, listing) if match}:
+        indexes = (index for index, line in enumerate(listing) if line.startswith(f"-A {chain} "))
+        for index, rule in zip(indexes, _read_rules(family, table, chain), strict=False):
+            if rule.text == _UNKNOWN and _PLAIN_DROP.fullmatch(listing[index]):
+                lines[index] = f"-A {chain} {_UNKNOWN}"
+    return lines
 
 
 def find_jumps(family: str, table: str, chain: str, target: str) -> list[bytes]:
