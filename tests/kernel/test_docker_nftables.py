@@ -7,8 +7,9 @@ import pytest
 from tests.kernel.firewall_watch import is_noticed
 from tests.kernel.namespaces import Host, Underlay, call_in
 from weave_cli.host.firewall.facts import FirewallFacts
-from weave_cli.host.firewall.iptables import NFT, ensure_rules, list_rules
+from weave_cli.host.firewall.iptables import NFT, list_rules
 from weave_cli.host.firewall.nftables import has_foreign_filter, list_base_chains
+from weave_cli.host.firewall.own_rules import ensure_rules
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Verdict
 from weave_cli.cli.doctor.firewall_facts import read_firewall
 from weave_cli.host.firewall.facts import FirewallFacts
-from weave_cli.host.firewall.iptables import ensure_rules
+from weave_cli.host.firewall.own_rules import ensure_rules
 from weave_cli.net.addresses import parse_trusted_subnets
 
 pytestmark = pytest.mark.kernel

@@ -15,15 +15,8 @@ from weave_cli.cli.framework.options import split_addresses_only
 from weave_cli.host.devices.bridge import read_exposed
 from weave_cli.host.firewall.facts import Exposure, FirewallFacts
 from weave_cli.host.firewall.gateway_isolation import ensure_isolation
-from weave_cli.host.firewall.iptables import (
-    DEFAULT,
-    apply_rules,
-    ensure_rules,
-    find_backend,
-    find_repairs,
-    list_rules,
-    remove_rules,
-)
+from weave_cli.host.firewall.iptables import DEFAULT, find_backend, list_rules
+from weave_cli.host.firewall.own_rules import apply_rules, ensure_rules, find_repairs, remove_rules
 from weave_cli.host.firewall.rules import NAT, RAW
 from weave_cli.host.network import ensure_network
 from weave_cli.net.addresses import parse_cidr

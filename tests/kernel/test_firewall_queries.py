@@ -11,7 +11,8 @@ from tests.kernel.firewall_setup import BACKENDS
 from tests.kernel.namespaces import Host, Underlay, call_in
 from weave_cli.base.errors import HostError
 from weave_cli.host.firewall.facts import FirewallFacts
-from weave_cli.host.firewall.iptables import NFT, apply_rules, list_rules, remove_rules
+from weave_cli.host.firewall.iptables import NFT, list_rules
+from weave_cli.host.firewall.own_rules import apply_rules, remove_rules
 from weave_cli.host.system import binaries
 
 

@@ -16,7 +16,8 @@ from tests.kernel.routers import Router
 from tests.lab.isolation_probes import Namespace, probe_vxlan_as_user, send_as_user
 from weave_cli.base.names import PeerName, pack_peer_name
 from weave_cli.host.firewall.facts import FirewallFacts
-from weave_cli.host.firewall.iptables import LEGACY, NFT, apply_rules, ensure_rules_without_router, for_ipv6
+from weave_cli.host.firewall.iptables import LEGACY, NFT, for_ipv6
+from weave_cli.host.firewall.own_rules import apply_rules, ensure_rules_without_router
 from weave_cli.host.network import tear_down
 from weave_cli.net.addresses import parse_any_cidr
 

@@ -10,7 +10,7 @@ import pytest
 from tests.kernel.firewall_setup import BACKENDS, CONFIG, add_docker_rules
 from tests.kernel.namespaces import Host, Underlay, call_in
 from weave_cli.host.firewall.facts import FirewallFacts
-from weave_cli.host.firewall.iptables import ensure_rules, ensure_rules_without_router, list_our_chains
+from weave_cli.host.firewall.own_rules import ensure_rules, ensure_rules_without_router, list_our_chains
 from weave_cli.host.netlink.ip_sockets import family_of
 from weave_cli.host.network import ensure_network
 from weave_cli.net.addresses import parse_trusted_subnets

@@ -9,7 +9,7 @@ import pytest
 from tests.kernel.firewall_setup import add_docker_rules
 from tests.kernel.namespaces import Host, Underlay, call_in
 from tests.lab.firewalls import find_nft
-from weave_cli.host.firewall import iptables
+from weave_cli.host.firewall import iptables, own_rules
 from weave_cli.host.firewall.facts import Exposure, FirewallFacts
 from weave_cli.host.firewall.iptables import LEGACY, NFT
 from weave_cli.net.addresses import parse_any_cidr
@@ -48,7 +48,7 @@ def test_rules_are_added_kept_in_order_and_removed(host: Host, family: str, rule
 
     def ensure(facts: FirewallFacts = _EXPOSED) -> None:
         def repair() -> list[bool]:
-            return [iptables.ensure_rules(facts, ipv6=ipv6) for _ in range(2)]
+            return [own_rules.ensure_rules(facts, ipv6=ipv6) for _ in range(2)]
 
         assert call_in(host.namespace, repair) == [True, False]
 
@@ -63,7 +63,7 @@ def test_rules_are_added_kept_in_order_and_removed(host: Host, family: str, rule
     assert list_chain(host, forward) == ["jump WEAVE-FORWARD", *theirs, "jump WEAVE-ROUTED", log, reject]
     assert list_chain(host, f"{family} nat POSTROUTING")[-1] == "jump WEAVE"
     assert call_in(host.namespace, iptables.find_docker_backends) == [NFT]
-    assert {"filter/WEAVE-INPUT", "nat/WEAVE"} <= set(call_in(host.namespace, iptables.list_our_chains))
+    assert {"filter/WEAVE-INPUT", "nat/WEAVE"} <= set(call_in(host.namespace, own_rules.list_our_chains))
 
     nft(host, f"insert rule {forward} {rule}")
     nft(host, f"insert rule {forward} jump WEAVE-ROUTED")
@@ -78,7 +78,7 @@ def test_rules_are_added_kept_in_order_and_removed(host: Host, family: str, rule
     ensure(replace(_EXPOSED, exposures=()))
     assert "WEAVE-ROUTED" not in nft(host, "list ruleset")
 
-    call_in(host.namespace, iptables.remove_rules)
+    call_in(host.namespace, own_rules.remove_rules)
     after = nft(host, "list ruleset")
     assert "WEAVE" not in after
     assert list_chain(host, forward) == [rule, *theirs, log, reject]
@@ -92,7 +92,7 @@ def test_only_the_chain_with_such_a_rule_is_unknown(host: Host) -> None:
     host.run(f"{NFT} -A DOCKER-BRIDGE -o shop0 -j DOCKER")
     nft(host, "add rule ip filter FORWARD ct state new jump DOCKER-BRIDGE")
     nft(host, "add rule ip filter FORWARD ct state invalid drop")
-    call_in(host.namespace, lambda: iptables.ensure_rules(FirewallFacts()))
+    call_in(host.namespace, lambda: own_rules.ensure_rules(FirewallFacts()))
     listing = call_in(host.namespace, lambda: iptables.list_rules(NFT))
     assert [line for line in listing if " FORWARD " in line] == [
         "-P FORWARD DROP",
@@ -102,7 +102,7 @@ def test_only_the_chain_with_such_a_rule_is_unknown(host: Host) -> None:
         "-A FORWARD --unknown",
     ]
     assert "-A WEAVE-FROM-CONTAINERS -i shop0 -j WEAVE-MESH-PORTS" in listing
-    assert call_in(host.namespace, lambda: iptables.find_repairs(FirewallFacts(), NFT)) == []
+    assert call_in(host.namespace, lambda: own_rules.find_repairs(FirewallFacts(), NFT)) == []
 
 
 @pytest.mark.parametrize("comment", ["", "comment blocklist"])
@@ -111,7 +111,10 @@ def test_a_drop_by_a_set_is_not_the_chains_policy(host: Host, comment: str) -> N
     nft(host, f"add rule ip filter FORWARD ip saddr @blocked drop {comment}")
     host.run(f"{NFT} -A FORWARD -j DROP")
     *theirs, policy = list_chain(host, "ip filter FORWARD")
-    assert call_in(host.namespace, lambda: [iptables.ensure_rules(_EXPOSED) for _ in range(2)]) == [True, False]
+    assert call_in(host.namespace, lambda: [own_rules.ensure_rules(_EXPOSED) for _ in range(2)]) == [
+        True,
+        False,
+    ]
     assert list_chain(host, "ip filter FORWARD")[1:] == [*theirs, "jump WEAVE-ROUTED", policy]
 
 
@@ -119,16 +122,16 @@ def test_a_chain_may_have_a_name_that_is_too_long_for_iptables(host: Host) -> No
     chain = "ip filter allow_from_the_management_network"
     nft(host, f"add chain {chain}")
     nft(host, f"add rule {chain} {_NATIVE_RULES[0]}")
-    call_in(host.namespace, lambda: iptables.ensure_rules(FirewallFacts()))
+    call_in(host.namespace, lambda: own_rules.ensure_rules(FirewallFacts()))
     assert list_chain(host, "ip filter FORWARD")[0] == "jump WEAVE-FORWARD"
-    call_in(host.namespace, iptables.remove_rules)
+    call_in(host.namespace, own_rules.remove_rules)
     assert "WEAVE" not in nft(host, "list ruleset")
 
 
 @pytest.mark.parametrize("has_our_rules", [False, True])
 def test_such_a_rule_does_not_move_us_to_the_other_backend(host: Host, has_our_rules: bool) -> None:
     if has_our_rules:
-        call_in(host.namespace, lambda: iptables.ensure_rules(FirewallFacts()))
+        call_in(host.namespace, lambda: own_rules.ensure_rules(FirewallFacts()))
     nft(host, f"insert rule ip filter INPUT {_NATIVE_RULES[0]}")
     add_docker_rules(host, LEGACY)
     assert call_in(host.namespace, iptables.find_backend) == (NFT if has_our_rules else LEGACY)

@@ -10,7 +10,8 @@ import pytest
 from tests.kernel.firewall_setup import BACKENDS, CONFIG, add_docker_rules
 from tests.kernel.namespaces import call_in, udp_socket
 from weave_cli.host.firewall.facts import Exposure, FirewallFacts, IsolatedExposure
-from weave_cli.host.firewall.iptables import for_ipv6, remove_rules
+from weave_cli.host.firewall.iptables import for_ipv6
+from weave_cli.host.firewall.own_rules import remove_rules
 from weave_cli.host.network import ensure_network
 from weave_cli.net.addresses import parse_any_cidr
 

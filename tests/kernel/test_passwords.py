@@ -24,7 +24,7 @@ from tests.sealed_overlay import sealed_overlay
 from weave_cli.base.errors import HostError
 from weave_cli.base.names import PeerName, pack_peer_name
 from weave_cli.host.firewall.facts import FirewallFacts
-from weave_cli.host.firewall.iptables import ensure_rules_without_router
+from weave_cli.host.firewall.own_rules import ensure_rules_without_router
 from weave_cli.host.firewall.vxlan_guard import has_guard
 from weave_cli.host.network import ensure_network, tear_down
 from weave_cli.router.datapath.settings import DataPathSettings, make_network_config

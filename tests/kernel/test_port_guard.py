@@ -29,7 +29,7 @@ from tests.lab.isolation_probes import (
 from weave_cli.host.devices.bridge import ensure_bridge
 from weave_cli.host.devices.veth import join_bridges
 from weave_cli.host.firewall.facts import FirewallFacts
-from weave_cli.host.firewall.iptables import ensure_rules
+from weave_cli.host.firewall.own_rules import ensure_rules
 from weave_cli.host.network import ensure_ports, tear_down
 from weave_cli.net.networks import derive_isolated_network
 

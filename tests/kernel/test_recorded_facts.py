@@ -9,7 +9,8 @@ from tests.kernel.firewall_setup import BACKENDS
 from tests.kernel.namespaces import Underlay, call_in
 from tests.unit.host.firewall.random_facts import as_known_to_commands, firewall_facts
 from weave_cli.host.firewall.facts import FirewallFacts
-from weave_cli.host.firewall.iptables import apply_rules, for_ipv6, list_rules
+from weave_cli.host.firewall.iptables import for_ipv6, list_rules
+from weave_cli.host.firewall.own_rules import apply_rules
 from weave_cli.host.firewall.recorded_facts import with_router_facts
 
 

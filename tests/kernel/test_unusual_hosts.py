@@ -15,7 +15,7 @@ import pytest
 from tests.kernel.firewall_setup import BACKENDS
 from weave_cli.cli.doctor.checks.gateway import _check_own_address
 from weave_cli.host.changes import open_firewall_events, take_snapshot, wait_for_change
-from weave_cli.host.firewall import iptables
+from weave_cli.host.firewall import iptables, own_rules
 from weave_cli.host.firewall.facts import FirewallFacts, IsolatedExposure
 from weave_cli.host.firewall.probes import Path as PacketPath
 from weave_cli.host.firewall.probes import find_path, probe_ports
@@ -70,8 +70,8 @@ def test_names_and_comments_may_contain_any_byte(backend: str) -> None:
             {backend} -A INPUT -p icmp -j LOG --log-prefix 'Заблокированный пакет: '
             {backend} -A INPUT -i $name -p udp --dport 9 -m comment --comment $'one\ntwo\r\xff' -j DROP
         """)
-        assert iptables.ensure_rules(FirewallFacts())
-        assert not iptables.ensure_rules(FirewallFacts())
+        assert own_rules.ensure_rules(FirewallFacts())
+        assert not own_rules.ensure_rules(FirewallFacts())
         assert read_underlay_mtu() == 1400
         assert socket.if_nameindex() in take_snapshot()
         assert [str(address) for address in read_remote_addresses()] == ["192.168.1.2"]
@@ -112,20 +112,20 @@ def test_only_dockers_bridges_count_as_containers() -> None:
     def check() -> None:
         facts = FirewallFacts(dns_listen_address=_DNS)
         _run("for name in eth0 br-lan br-shop docker0; do ip link add $name type bridge; done")
-        iptables.ensure_rules(facts)
+        own_rules.ensure_rules(facts)
         assert _is_open("br-shop", 53), "with --iptables=false, it may be Docker's"
         _run("""
             for chain in DOCKER DOCKER-BRIDGE DOCKER-USER-WAN; do iptables -N $chain; done
             ip link add docker_gwbridge type bridge; iptables -A DOCKER-BRIDGE -o docker_gwbridge -j DOCKER
         """)
-        iptables.ensure_rules(facts)
+        own_rules.ensure_rules(facts)
         assert _is_open("br-shop", 53), "after a flush, only newer networks have rules"
         _run("""
             for name in docker0 br-shop; do iptables -A DOCKER-BRIDGE -o $name -j DOCKER; done
             iptables -A DOCKER-USER-WAN -i eth0 -p tcp --dport 5432 -j DROP
         """)
-        iptables.ensure_rules(facts)
-        assert not iptables.ensure_rules(facts)
+        own_rules.ensure_rules(facts)
+        assert not own_rules.ensure_rules(facts)
         pairs = product(("eth0", "br-lan", "br-shop"), (53, 6783))
         assert [pair for pair in pairs if _is_open(*pair)] == [
             ("eth0", 6783),
@@ -147,7 +147,7 @@ def test_ipv6_only_networks_of_docker_cannot_reach_the_mesh(backend: str) -> Non
             {program} -A DOCKER-BRIDGE -o six0 -j DOCKER
             {program} -A DOCKER-INTERNAL ! -i internal0 -o internal0 ! -s fd00:2::/64 -j DROP
         """)
-        iptables.ensure_rules(FirewallFacts(), ipv6=True)
+        own_rules.ensure_rules(FirewallFacts(), ipv6=True)
         paths = (PacketPath(name, "fd00:1::1", "fd00:1::2") for name in ("eth0", "six0", "internal0"))
         assert [path.device for path in paths if not probe_ports([("udp", 6783)], path).blocked] == ["eth0"]
 
@@ -158,10 +158,10 @@ def test_ipv6_only_networks_of_docker_cannot_reach_the_mesh(backend: str) -> Non
 def test_programs_may_have_only_their_plain_names(backend: str, tmp_path: Path) -> None:
     def check() -> None:
         _run(f"{backend} -N DOCKER")
-        assert iptables.ensure_rules(FirewallFacts())
-        assert iptables.ensure_rules(FirewallFacts(), ipv6=True)
+        assert own_rules.ensure_rules(FirewallFacts())
+        assert own_rules.ensure_rules(FirewallFacts(), ipv6=True)
         assert not _is_open("docker0", 6783)
-        iptables.remove_rules()
+        own_rules.remove_rules()
         assert b"WEAVE" not in _run(f"{backend}-save; {iptables.for_ipv6(backend)}-save")
 
     for name in ("iptables", "iptables-restore", "ip6tables", "ip6tables-restore"):
@@ -178,7 +178,7 @@ def test_subnets_that_embed_ipv4_addresses_need_no_repair(backend: str) -> None:
     exposure = IsolatedExposure("weaveex-1", parse_any_cidr("fd00::1/64"), subnets)
     facts = FirewallFacts(clear_sources=subnets, isolated_exposures=(exposure,))
     program = iptables.for_ipv6(backend)
-    assert call_in_new_namespace(lambda: [iptables.apply_rules(program, facts) for _ in range(2)]) == [
+    assert call_in_new_namespace(lambda: [own_rules.apply_rules(program, facts) for _ in range(2)]) == [
         True,
         False,
     ]

@@ -20,8 +20,8 @@ from weave_cli.host.devices.bridge import read_bridge, read_exposed, remove_expo
 from weave_cli.host.devices.port_mtus import MTU_ALIAS
 from weave_cli.host.firewall import firewalld, lan_bridges, saved_rules
 from weave_cli.host.firewall.facts import Exposure, FirewallFacts
-from weave_cli.host.firewall.iptables import list_our_chains
 from weave_cli.host.firewall.nftables import has_foreign_filter
+from weave_cli.host.firewall.own_rules import list_our_chains
 from weave_cli.host.firewall.probe_results import BridgeProbe
 from weave_cli.host.firewall.probes import probe_bridge
 from weave_cli.host.netlink.links import Link

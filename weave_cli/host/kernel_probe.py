@@ -15,7 +15,8 @@ from weave_cli.host.devices.tap import open_tap
 from weave_cli.host.devices.veth import create_endpoint_veth
 from weave_cli.host.devices.vxlan import ensure_vxlan
 from weave_cli.host.firewall.facts import FirewallFacts
-from weave_cli.host.firewall.iptables import apply_rules, find_backend
+from weave_cli.host.firewall.iptables import find_backend
+from weave_cli.host.firewall.own_rules import apply_rules
 from weave_cli.host.netlink.netns import call_in_new_namespace
 
 _MAC: Final = "02:00:00:00:00:01"

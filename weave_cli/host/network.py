@@ -45,8 +45,8 @@ from weave_cli.host.devices.wireguard import (
     remove_tunnel,
 )
 from weave_cli.host.firewall.facts import FirewallFacts
-from weave_cli.host.firewall.iptables import ensure_rules, ensure_rules_without_router, remove_rules
 from weave_cli.host.firewall.kernel_modules import MissingModulesError
+from weave_cli.host.firewall.own_rules import ensure_rules, ensure_rules_without_router, remove_rules
 from weave_cli.host.firewall.vxlan_guard import ensure_guard, has_guard, remove_guard
 from weave_cli.host.netlink.ip_sockets import has_ipv6
 from weave_cli.host.netlink.links import Link, find_link, get_link, list_links, remove_link

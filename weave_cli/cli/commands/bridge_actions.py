@@ -16,7 +16,7 @@ from weave_cli.deploy.router_call import call_router
 from weave_cli.deploy.stored_limit import refuse_if_limited
 from weave_cli.engine.client import open_docker
 from weave_cli.host.devices.veth import join_bridges
-from weave_cli.host.firewall.iptables import ensure_rules_without_router, read_exposures
+from weave_cli.host.firewall.own_rules import ensure_rules_without_router, read_exposures
 from weave_cli.router_api.sync import RouterClient
 
 _MAX_DEVICE_NAME: Final = 15

@@ -17,7 +17,7 @@ from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
 from weave_cli.host.devices.guest import read_guest
 from weave_cli.host.firewall.facts import FirewallFacts
-from weave_cli.host.firewall.iptables import plan_chains, read_exposures
+from weave_cli.host.firewall.own_rules import plan_chains, read_exposures
 from weave_cli.host.netlink.netns import is_in_our_namespace
 from weave_cli.net.addresses import AddressSpec, Cidr, format_address, list_unused
 from weave_cli.router_api.report.dns import list_live_names

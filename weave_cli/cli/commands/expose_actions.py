@@ -30,7 +30,7 @@ from weave_cli.deploy.router_call import call_router, explain_unreachable, is_ro
 from weave_cli.deploy.stored_limit import refuse_if_limited
 from weave_cli.host.devices.bridge import announce_exposed, ensure_exposed, read_exposed, remove_exposed
 from weave_cli.host.firewall.facts import Exposure
-from weave_cli.host.firewall.iptables import ensure_rules_without_router, read_exposures
+from weave_cli.host.firewall.own_rules import ensure_rules_without_router, read_exposures
 from weave_cli.net.addresses import AddressSpec, Cidr, FromSubnet, list_unused
 from weave_cli.net.only_networks import Use
 from weave_cli.router_api.exposures import list_exposures, parse_sources, set_automatic_dns

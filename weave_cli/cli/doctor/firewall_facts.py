@@ -17,7 +17,7 @@ from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, Verdict
 from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.host.devices.bridge import read_bridge
-from weave_cli.host.firewall import iptables
+from weave_cli.host.firewall import iptables, own_rules
 from weave_cli.host.firewall.facts import IsolatedExposure
 from weave_cli.host.firewall.firewalld import drops_bridged_ipv6, find_zone, is_used_by_docker
 from weave_cli.host.firewall.lan_bridges import list_lan_bridges
@@ -55,7 +55,7 @@ def read_firewall(context: CheckContext) -> FirewallState:
     listing = tuple(iptables.list_rules(backend))
     # Use the running router's settings where its report has them.
     expected = replace(
-        firewall_facts(context.settings, iptables.read_exposures()),
+        firewall_facts(context.settings, own_rules.read_exposures()),
         isolated_exposures=_list_isolated_exposures(context),
         mesh_port=context.port,
         clear_sources=context.clear_sources,
@@ -78,7 +78,7 @@ def read_firewall(context: CheckContext) -> FirewallState:
         backend=backend,
         docker_backends=tuple(iptables.find_docker_backends()),
         nftables_bridges=tuple(list_docker_bridges()),
-        repairs=tuple(iptables.find_repairs(expected, backend)),
+        repairs=tuple(own_rules.find_repairs(expected, backend)),
         listing=listing,
         ports=ports,
         router_runs=context.router_runs,
@@ -106,7 +106,7 @@ def read_firewall(context: CheckContext) -> FirewallState:
     ipv6 = replace(
         state,
         backend=iptables.for_ipv6(backend),
-        repairs=tuple(iptables.find_repairs(expected, backend, ipv6=True)),
+        repairs=tuple(own_rules.find_repairs(expected, backend, ipv6=True)),
         listing=listing6,
         port_probe=port_probe,
         probe_error=probe_error,

@@ -47,7 +47,9 @@ _ZONE_API: Final = f"{_NAME}.zone"
 
 def _is_installed() -> bool:
     """Whether firewalld has its usual files, or is running. A removed package leaves /etc/firewalld."""
-    return on_host("/etc/firewalld").is_dir() and (on_host(_SHIPPED_ZONES).is_dir() or bool(find_zone(BRIDGE)))
+    return on_host("/etc/firewalld").is_dir() and (
+        on_host(_SHIPPED_ZONES).is_dir() or bool(find_zone(BRIDGE))
+    )
 
 
 def accept_bridges() -> None:

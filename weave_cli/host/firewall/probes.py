@@ -18,16 +18,10 @@ from typing import Final, NamedTuple
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_text import clean_name
 from weave_cli.host.devices.veth import create_endpoint_veth
-from weave_cli.host.firewall.iptables import (
-    LEGACY,
-    NFT,
-    find_backend,
-    for_ipv6,
-    list_rules,
-    read_mesh_address,
-)
+from weave_cli.host.firewall.iptables import LEGACY, NFT, find_backend, for_ipv6, list_rules
 from weave_cli.host.firewall.native_rules import INCOMPATIBLE_MARK
 from weave_cli.host.firewall.nftables import INPUT, PREROUTING, find_dropping_chain, list_base_chains, tracing
+from weave_cli.host.firewall.own_rules import read_mesh_address
 from weave_cli.host.firewall.probe_results import BlockedPort, BridgeProbe, Port, PortProbe
 from weave_cli.host.firewall.program_names import find_installed_name
 from weave_cli.host.netlink.ip_sockets import family_of

@@ -1,4 +1,4 @@
-"""Our firewall ruleset. rule_values.py defines its names, chains.py expands it, and iptables.py applies it.
+"""Our firewall ruleset. rule_values.py defines its names, chains.py expands it, own_rules.py applies it.
 
 RULES is written as `iptables-save` prints it, so that comparing lines detects changes, with these extensions:
 

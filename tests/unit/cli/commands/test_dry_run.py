@@ -94,5 +94,5 @@ def test_plan_goes_to_stdout_and_notices_to_stderr(capsys: pytest.CaptureFixture
 
 
 def test_hide_needs_no_iptables_if_nothing_is_exposed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("weave_cli.host.firewall.iptables.find_backend", pytest.fail)
+    monkeypatch.setattr("weave_cli.host.firewall.own_rules.find_backend", pytest.fail)
     assert list(plan_hide(read_settings({}), split_addresses_only(["10.9.1.254/24"]))) == []

@@ -153,7 +153,9 @@ def test_files_of_a_removed_package_are_left_alone(root: Path) -> None:
     assert list((root / "etc/firewalld").rglob("*")) == [root / "etc/firewalld/zones"]
 
 
-def test_a_running_firewalld_may_have_its_files_elsewhere(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_running_firewalld_may_have_its_files_elsewhere(
+    root: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     shutil.rmtree(root / "usr")
     own(root, "docker").write_text(TRUSTED)
     service = SimpleNamespace(call=lambda _, method, *__: "public" if method == "getDefaultZone" else "")
