@@ -204,8 +204,8 @@ def _explain_existing(network: DockerNetwork) -> UsageError:
         hint = "Choose another name."
     else:
         hint = (
-            f"Choose another name. To share a local network, stop its containers, {STOP_EFFECT},"
-            " and remove it first."
+            f"Choose another name. To share a local network, stop its containers and their sidecars,"
+            f" {STOP_EFFECT}, and remove it first."
         )
     return UsageError(f"network {name} already exists in Docker on this host", hint=hint)
 

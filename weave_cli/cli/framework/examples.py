@@ -84,7 +84,7 @@ EXAMPLES: Final[Mapping[str, tuple[tuple[str, str], ...]]] = {
         ("docker run --net=weave $(weave dns-args) nginx", "a container that resolves names on all hosts"),
     ),
     "dns-default": (
-        ("weave dns-default enable && systemctl restart docker", "all containers on this host use weaveDNS"),
+        ("weave dns-default enable", "all containers on this host use weaveDNS after Docker's next restart"),
         ("weave dns-default enable --fallback 192.0.2.53", "choose the server for when weave is stopped"),
         ("weave dns-default disable --dry-run", "show how daemon.json would be restored"),
     ),

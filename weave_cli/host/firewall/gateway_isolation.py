@@ -98,8 +98,8 @@ def ensure_isolation() -> bool:
     except OSError as error:
         raise HostError(
             f"cannot isolate the containers on {DOCKER_GATEWAY_BRIDGE}: {describe_error(error)}",
-            hint=f"Stop its containers, {STOP_EFFECT}, and run 'docker network rm {DOCKER_GATEWAY_BRIDGE}'."
-            " Docker then isolates them.",
+            hint=f"Stop its containers and their sidecars, {STOP_EFFECT},"
+            f" and run 'docker network rm {DOCKER_GATEWAY_BRIDGE}'. Docker then isolates them.",
             code=Code.FIREWALL,
         ) from error
     return bool(missing)

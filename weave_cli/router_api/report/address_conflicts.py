@@ -68,8 +68,8 @@ def describe_overlap(overlap: NetworkOverlap) -> str:
 def advise_on_overlap(overlap: NetworkOverlap) -> str:
     name = overlap["Network"]
     return (
-        f"Stop the containers of {name} on all hosts, {STOP_EFFECT}. Then run 'weave network rm {name}',"
-        " and create it again with the same options but another subnet"
+        f"Stop the containers of {name} and their sidecars on all hosts, {STOP_EFFECT}."
+        f" Then run 'weave network rm {name}', and create it again with the same options but another subnet"
     )
 
 

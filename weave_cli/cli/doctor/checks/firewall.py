@@ -132,7 +132,8 @@ def _check_all(state: FirewallState) -> Iterator[Finding]:
             "firewall.bridge",
             "IPv6: containers cannot reach each other: firewalld's reverse path filter drops their packets",
             why="with br_netfilter it also sees bridged packets, for which this host has no route",
-            fix="# firewalld cannot exempt one device. To turn that filter off for all of them:"
+            fix="# firewalld cannot exempt one device. To turn that filter off for all of them,"
+            " and discard firewalld's runtime-only settings:"
             " sed -i '/^IPv6_rpfilter=/d' /etc/firewalld/firewalld.conf;"
             " echo IPv6_rpfilter=no >>/etc/firewalld/firewalld.conf; firewall-cmd --reload",
         )

@@ -103,7 +103,7 @@ def _explain_route(network: NetworkEntry, route: HostRoute, bridges: Mapping[str
         if network.definition.is_internal:  # its own containers do not join that bridge
             why = "containers there cannot start on both it and a weave network that is not internal"
         fix = (
-            f"# {_format_place(host)}stop the containers on {device}, {STOP_EFFECT};"
+            f"# {_format_place(host)}stop the containers on {device} and their sidecars, {STOP_EFFECT};"
             f" run 'docker network rm {device}' and start them again; or {recreate}"
         )
     elif device == DOCKER_BRIDGE:
