@@ -36,17 +36,22 @@ def firewalls_on(host: LabHost, *, with_nft: bool = True) -> Iterator[None]:
 
     with_nft: doctor needs that program to probe nftables, but it makes the launch build another image.
     """
-    root = _prepare()
-    host.run(
-        f"mount -t overlay overlay -o lowerdir={root}/usr:/usr /usr"
-        f" && cd {root} && cp -a --parents $(echo {_CONFIGURATION} | sed 's#/etc#etc#g') /"
-    )
+    install_firewalls(host)
     if not with_nft:
         host.run("mount --bind /dev/null /usr/sbin/nft")
     try:
         yield
     finally:
         host.replace()  # discards all rules and mounts, and the image that a launch has built with nft
+
+
+def install_firewalls(host: LabHost) -> None:
+    """Like `firewalls_on`, for a host that is replaced anyway."""
+    root = _prepare()
+    host.run(
+        f"mount -t overlay overlay -o lowerdir={root}/usr:/usr /usr"
+        f" && cd {root} && cp -a --parents $(echo {_CONFIGURATION} | sed 's#/etc#etc#g') /"
+    )
 
 
 def run_nft(host: LabHost, arguments: str) -> str:

@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.lab.doctor.risky_advice import ROWS
+from tests.lab.doctor.risky_advice import IN_OTHER_TESTS, NIGHT_ROWS, NOT_RUN, ROWS
 
 ROOT = Path(__file__).parents[2]
 #: The commands of each kind. Those of weave refuse without --force while the user's containers are affected.
@@ -18,10 +18,10 @@ KINDS = {
     "remove": (
         r"docker (?:rmi?|compose (?:down|rm)|(?:network|volume|plugin|system|image) (?:rm|prune))\b"
         r"|docker (?:network disconnect|plugin disable)|ip (?:link|route|addr\w*) (?:del|flush)"
-        r"|nft (?:delete|flush)|(?<![\w-])rm -|weave reset --force"
+        r"|nft (?:delete|flush)|(?<![\w-])rm -|: rm |weave reset --force"
     ),
     "open": (
-        r"ufw (?:prepend )?allow|--add-(?:port|rich-rule)|--zone=trusted|-j ACCEPT|nft insert|\} accept\b"
+        r"ufw (?:prepend )?allow|--add-(?:port|rich-rule)|--zone=trusted|-j ACCEPT|nft insert|^ accept\b"
         r"|\b[Oo]pen (?:TCP|UDP)|--allow-from[ =]\d|WEAVE_HTTP_CHANGES=|rpfilter=no"
     ),
 }
@@ -75,7 +75,14 @@ def test_each_risky_command_has_a_row() -> None:
     """Add the command to a row of tests/lab/doctor/risky_advice.py that applies to it, or write a new row."""
     found = count_advice()
     listed = Counter[str]()
-    for entry in (entry.split() for row in ROWS for entry in row.advice.split(",")):
+    rows = [row.advice for row in (*ROWS, *NIGHT_ROWS)]
+    rows += [*(advice for _, _, advice in IN_OTHER_TESTS), *NOT_RUN.values()]
+    for entry in map(str.split, ",".join(rows).split(",")):
         listed[" ".join(entry[:2])] += int(entry[2]) if entry[2:] else 1
     assert not found - listed, "without a row"
     assert not listed - found, "no longer there"
+
+
+def test_the_other_tests_exist() -> None:
+    for path, name, _ in IN_OTHER_TESTS:
+        assert f"def {name}(" in (ROOT / "tests" / path).read_text()

@@ -9,7 +9,7 @@ from tests.lab.checks import until, wait_for_ping
 from tests.lab.firewalls import firewalls_on, start_firewalld
 from tests.lab.hosts import AS_DOCKER_USER
 from tests.lab.ipv6 import DNS
-from tests.lab.operations import address, start
+from tests.lab.operations import address, report, start
 
 _NFTABLES = """
 table inet filter {
@@ -108,3 +108,25 @@ def test_a_host_with_firewalld(two_hosts):
         apply_fixes(first, second, "firewall.policy")
         launch_with_containers(second, "$HOST1")
         check_connection(first, second)
+
+
+@pytest.mark.night
+def test_the_ports_of_an_encrypted_host_are_opened_to_all_but_let_nobody_join(two_hosts):
+    host, stranger = two_hosts
+
+    def follow(command):
+        fix = find_fixes(host)["firewall.policy"]
+        assert command in fix
+        host.run(fix)
+        stranger.run("weave connect --replace $HOST1")
+        until(lambda: "password" in stranger.run("weave status connections"), 60, "the router refuses")
+        assert len(report(host)["Router"]["Peers"]) == 1
+        stranger.run("weave forget $HOST1")
+
+    stranger.run("weave launch-router", timeout=300)
+    with firewalls_on(host, with_nft=False):
+        host.run("ufw --force enable && weave launch-router --password guess", timeout=300)
+        follow("ufw allow 6783/tcp")
+        host.run("ufw disable && umount /usr/sbin/nft")
+        start_firewalld(host)
+        follow("--add-port=6783/tcp")

@@ -3,32 +3,151 @@
 from __future__ import annotations
 
 import json
-from typing import NamedTuple
+import re
 
 from tests.lab.checks import assert_refused, until
-from tests.lab.doctor.diagnosis import LIMIT_S, diagnose
-from tests.lab.hosts import Lab, LabHost
+from tests.lab.doctor.advice_scene import (
+    STRANGER,
+    Scene,
+    admits_stranger,
+    list_fixes,
+    paste,
+    removing_new_rules,
+)
+from tests.lab.doctor.diagnosis import LIMIT_S
+from tests.lab.examples.tutorial import ROOT
+from tests.lab.firewalls import find_nft, run_nft
+from tests.lab.hosts import LabHost
 from tests.lab.networks.shared import problems
+from weave_cli.base.names import SWARM_DRIVER, TEST_LABEL
+from weave_cli.base.settings import is_older
 from weave_cli.router_api.report.advice import START_OVER
 
 _SSH = "#!/bin/sh\nexec docker -H unix:///run/docker.sock system dial-stdio\n"
+_NFTABLES = """'
+table inet own {
+    chain input {
+        type filter hook input priority 0; policy drop;
+        ct state established,related accept
+        iif lo accept
+    }
+    chain forward { type filter hook forward priority 0; policy drop; }
+}'"""
+_LEAVE_THINGS = f"""set -e
+ip link add vethwepl9999999 type veth
+ip link add datapath type bridge
+docker create --name interrupted --label {TEST_LABEL} busybox
+mkdir -p /tmp/plugin/rootfs
+echo '{{"interface": {{"socket": "other.sock"}}}}' >/tmp/plugin/config.json
+docker plugin create {SWARM_DRIVER} /tmp/plugin
+rm -r /tmp/plugin
+"""
 
 
-class Scene(NamedTuple):
-    """`host` admits only `peer`. Its containers are on `weave`, the shared `back` and the local `proxy`."""
-
-    lab: Lab
-    host: LabHost
-    peer: LabHost
+def find_port(host: LabHost, container: str) -> str:
+    index = host.run(f"docker exec {container} sh -c 'cat /sys/class/net/ethwe*/iflink'").split()[0]
+    return host.run(f"ip -o link | sed -n 's/^{index}: \\([^@]*\\).*/\\1/p'")
 
 
-def list_fixes(host: LabHost, code: str) -> list[str]:
-    return until(lambda: [row["mend"] for row in diagnose(host) if row["code"] == code], 90, code)
+def assert_admits_peer(scene: Scene) -> None:
+    assert scene.peer.sh(f"timeout 5 bash -c ': >/dev/tcp/{scene.host.ip}/6783'").status == 0
 
 
-def paste(host: LabHost, code: str) -> None:
-    for fix in list_fixes(host, code):
-        host.run(fix, timeout=LIMIT_S)
+def paste_with_nft(host: LabHost, *codes: str) -> None:
+    """Only with that program can doctor name the table that drops a packet."""
+    script = f'#!/bin/sh\nexec {find_nft()} "$@"\n'
+    host.run("mkdir -p /run/nft && cat >/run/nft/nft && chmod +x /run/nft/nft", stdin=script)
+    document = json.loads(host.sh("PATH=/run/nft:$PATH weave doctor -o json", timeout=LIMIT_S).stdout)
+    fixes = [(row["code"], row["mend"]) for row in document["data"]["findings"] if row["mend"]]
+    assert set(codes) <= set(dict(fixes)), fixes
+    pasted = (fix for code, fix in fixes if code in codes)
+    host.run("\n".join(("set -e; PATH=/run/nft:$PATH", *pasted)))
+
+
+def open_an_nftables_table(scene: Scene) -> None:
+    host = scene.host
+    run_nft(host, _NFTABLES)
+    host.run("iptables -w -P INPUT ACCEPT")  # or the allowlist would hide a rule that admits too much
+    was_filtered = host.run("sysctl -ne net.bridge.bridge-nf-call-iptables") == "1"
+    host.set_bridge_filter(True)
+    try:
+        paste_with_nft(host, "firewall.policy", "firewall.bridge", "firewall.dns")
+        assert_admits_peer(scene)
+        assert not admits_stranger(host)
+    finally:
+        host.set_bridge_filter(was_filtered)
+        host.run("iptables -w -P INPUT DROP")
+        run_nft(host, "delete table inet own")
+
+
+def accept_local_containers(scene: Scene) -> None:
+    host = scene.host
+    was_filtered = host.run("sysctl -ne net.bridge.bridge-nf-call-iptables") == "1"
+    host.set_bridge_filter(True)
+    with removing_new_rules(host, "mangle", "INPUT"), removing_new_rules(host, "mangle", "FORWARD"):
+        host.run("iptables -w -t mangle -A INPUT -p udp --dport 53 -j DROP")
+        host.run("iptables -w -t mangle -A FORWARD -j DROP")
+        paste_with_nft(host, "firewall.bridge", "firewall.dns")
+        accepted = re.findall(
+            r"(?m)^-A (?:INPUT|FORWARD) (.*)-j ACCEPT", host.run("iptables -w -t mangle -S")
+        )
+        assert {rule.split()[1] for rule in accepted} == {"weave", "docker0", "docker_gwbridge"}, accepted
+    host.set_bridge_filter(was_filtered)
+
+
+def open_the_udp_ports(scene: Scene) -> None:
+    """The texts leave the command to doctor."""
+    _, host, peer = scene
+    host.run(f"iptables -w -D INPUT -s {peer.ip} -p udp --dport 6783:6784 -j ACCEPT")
+    paste(host, "firewall.policy")
+    opened = re.findall(
+        r"(?m)^-A INPUT (.*)-p udp .*--dport (\d+) -j ACCEPT", host.run("iptables -w -S INPUT")
+    )
+    assert sorted(opened) == [(f"-s {peer.ip}/32 ", port) for port in ("6783", "6784")]
+
+
+def expose_to_named_clients(scene: Scene) -> None:
+    host = scene.host
+    target = host.run("docker inspect -f '{{.NetworkSettings.Networks.back.IPAddress}}' kept")
+    knock = f"ip netns exec stranger timeout 1 bash -c ': >/dev/tcp/{target}/80'"
+    host.run(f"weave expose --network back --allow-from {STRANGER}/32")
+    until(lambda: "refused" in host.sh(knock).stderr, 20, "the container answers an admitted machine")
+    commands = re.findall(
+        r"weave expose --network shop (--allow.*)", (ROOT / "docs/guides/expose.md").read_text()
+    )
+    assert commands
+    for options in commands:
+        host.run(f"weave expose --network back {options}")
+        assert host.sh(knock).status == 124, options
+    host.run("weave hide --network back")
+
+
+def remove_leftovers(scene: Scene) -> None:
+    host = scene.host
+    host.run(f"{_LEAVE_THINGS}ip address add 169.254.7.7/16 dev {find_port(host, 'scratch')}")
+    codes = (
+        "leftovers.pair",
+        "leftovers.foreign",
+        "leftovers.test",
+        "devices.foreign",
+        "daemons.swarm-plugin",
+    )
+    for fix in list_fixes(host, *codes):
+        # A comment states a condition, which holds here. This host has no swarm to launch a plugin for.
+        host.run(re.sub(r"^# [^:]*: | && weave launch-plugin.*", "", fix))
+    left = host.run("ip -o address; ip -o link; docker ps -a; docker plugin ls")
+    assert not re.findall(f"169.254.7.7|vethwepl9999999|datapath|interrupted|{SWARM_DRIVER}", left)
+
+
+def leave_a_surplus_network(scene: Scene) -> None:
+    host = scene.host
+    if not is_older(host.engine.version, "29.0"):
+        return  # later engines do not keep a network that fails to connect
+    host.run("docker network create -d weavemesh --ipam-driver weavemesh --subnet 10.33.0.0/24 inner")
+    host.run("! docker network connect inner kept")
+    paste(host, "containers.overlap")
+    assert "inner" not in host.run("docker inspect -f '{{json .NetworkSettings.Networks}}' kept")
+    host.run("docker network rm inner")
 
 
 def admit_the_peer_over_ssh(scene: Scene) -> None:
@@ -44,10 +163,10 @@ def admit_the_peer_over_ssh(scene: Scene) -> None:
 
 
 def make_an_exception(scene: Scene) -> None:
-    _, host, peer = scene
+    host = scene.host
     host.run("iptables -w -I INPUT -p tcp --dport 6783 -m conntrack --ctstate NEW -j DROP")
     paste(host, "firewall.ports")
-    assert peer.sh(f"timeout 5 bash -c ': >/dev/tcp/{host.ip}/6783'").status == 0
+    assert_admits_peer(scene)
 
 
 def end_a_conflict(scene: Scene) -> None:
@@ -75,8 +194,7 @@ def replace_a_local_network(scene: Scene) -> None:
 def restart_containers(scene: Scene) -> None:
     host = scene.host
     for name in ("kept", "scratch"):
-        index = host.run(f"docker exec {name} sh -c 'cat /sys/class/net/ethwe*/iflink'").split()[0]
-        host.run(f"ip link set $(ip -o link | sed -n 's/^{index}: \\([^@]*\\).*/\\1/p') nomaster")
+        host.run(f"ip link set {find_port(host, name)} nomaster")
     fixes = list_fixes(host, "devices.detached")
     assert len(fixes) == 2
     host.run("\n".join(("set -e", *fixes)), timeout=LIMIT_S)

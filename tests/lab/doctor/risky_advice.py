@@ -1,7 +1,8 @@
 """Every fix, hint and recipe that opens access, or stops or removes something.
 
-test_risky_advice.py runs the steps in this order. tests/surface/test_risky_advice.py finds the commands in
-the source and the docs, and fails unless each one is listed here.
+Advice is listed as `FILE KIND [COUNT]`, separated by commas. test_risky_advice.py runs the steps in this
+order. A step that runs a command stands for all places that print it. tests/surface/test_risky_advice.py
+finds the commands in the source and the docs, and fails unless each one is listed here.
 """
 
 from __future__ import annotations
@@ -9,24 +10,35 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
+from tests.lab.doctor import advice_night_steps as night
 from tests.lab.doctor import advice_steps as steps
+from tests.lab.doctor.advice_scene import Scene
 
 
 class Row(NamedTuple):
     advice: str
-    """Entries of the form `FILE KIND [COUNT]`, separated by commas."""
-    step: Callable[[steps.Scene], None] | None = None
-    reason: str = ""
-    """Why the advice is safe, if no step runs it."""
-
-
-def safe(reason: str, advice: str) -> Row:
-    return Row(advice, reason=reason)
+    step: Callable[[Scene], None]
+    stops_containers: bool = False
+    """The text says first that those with `--rm` are deleted."""
 
 
 ROWS = (
+    Row("firewall_fixes.py open 3, guides/troubleshooting.md open 2", steps.open_an_nftables_table),
+    Row("firewall_fixes.py open", steps.accept_local_containers),
+    Row(
+        """README.md open, router_api/report/advice.py open 4, router_api/report/host_states.py open,
+        guides/troubleshooting.md open""",
+        steps.open_the_udp_ports,
+    ),
     Row("firewall_fixes.py open", steps.admit_the_peer_over_ssh),
     Row("firewall_fixes.py open", steps.make_an_exception),
+    Row("guides/expose.md open 4", steps.expose_to_named_clients),
+    Row(
+        """checks/leftovers.py remove 3, checks/foreign_addresses.py remove 2, checks/daemons.py remove,
+        lifecycle/checks/daemons.py remove""",
+        steps.remove_leftovers,
+    ),
+    Row("checks/containers.py restart, checks/containers.py remove", steps.leave_a_surplus_network),
     Row("attach/address_fixes.py restart, engine/restart_advice.py remove", steps.end_a_conflict),
     Row(
         "router_api/report/networks.py remove, guides/moving.md stop 3, guides/moving.md remove 3",
@@ -36,86 +48,173 @@ ROWS = (
     Row("lifecycle/pending.py restart", steps.recreate_the_default_network),
     Row(
         """router_api/report/advice.py remove 4, checks/daemons.py remove, checks/host.py remove,
-        checks/subnets.py remove 2, lifecycle/checks/host.py remove, lifecycle/checks/daemons.py remove,
-        lifecycle/operations/swarm_plugin.py remove, host/firewall/gateway_isolation.py remove""",
+        checks/subnets.py remove, lifecycle/checks/host.py remove, lifecycle/checks/daemons.py remove,
+        lifecycle/operations/swarm_plugin.py remove""",
         steps.try_removals,
     ),
     Row(
         "lifecycle/gateway_advice.py restart 2, lifecycle/gateway_advice.py remove 3",
         steps.recreate_the_gateway_bridge,
     ),
-    safe(
-        "advise_on_restart words it, as for the steps above",
-        """attach/address_fixes.py restart 2, checks/containers.py restart 2,
-        checks/docker_dns.py restart, checks/duplicates.py restart, checks/leftover_services.py restart,
-        checks/mtu.py restart, checks/multicast.py restart 2,
-        lifecycle/operations/gateway_bridge.py restart""",
+)
+
+NIGHT_ROWS = (
+    Row("firewall_fixes.py open", night.open_a_bridge_table),
+    Row("checks/containers.py restart", night.restart_for_the_mtu),
+    Row("attach/container.py remove, attach/address_fixes.py remove", night.replace_a_fixed_address),
+    Row("checks/leftover_services.py remove", night.remove_a_stopped_service),
+    Row(
+        """checks/devices.py remove, checks/plugin.py remove, host/devices/tap.py remove,
+        host/devices/wireguard.py remove""",
+        night.remove_named_devices_and_sockets,
     ),
-    safe(
-        "ufw, nft and firewalld get the same sources as iptables; test_custom_firewalls.py runs them",
-        "firewall_fixes.py open 5, guides/troubleshooting.md open 4",
+    Row("router/http/access.py open, router_api/report/advice.py open", night.allow_changes_over_tcp),
+    Row(
+        "daemon_commands.py stop, deploy/router_call.py stop, deploy/legacy.py remove",
+        night.restart_and_remove_our_daemons,
     ),
-    safe(
-        "it accepts only packets of local bridges, or leaves them to Docker's own rules; no mesh port opens",
-        "firewall_fixes.py open 4, host/firewall/guest_bridges.py open",
+    Row("README.md remove, guides/https.md stop", night.end_an_example),
+    Row(
+        "lifecycle/reset.py remove 3, guides/plugin.md remove, guides/install.md remove",
+        night.reset_by_force_and_uninstall,
     ),
-    safe(
-        "it is prose that limits the ports to the other hosts",
-        """README.md open, router_api/report/advice.py open 4, router_api/report/host_states.py open,
-        guides/troubleshooting.md open""",
+    Row(
+        "lifecycle/pending.py remove, guides/plugin.md remove, guides/compat.md remove 2",
+        night.change_the_default_subnet,
     ),
-    safe(
-        "these ports belong to an encrypted mesh, which refuses other machines",
-        """lifecycle/membership/join.py open, daemon/router_options.py open, guides/launch.md open,
-        guides/https.md open""",
+    Row("guides/backup.md stop 2", night.run_a_backup_script, stops_containers=True),
+    Row(
+        """checks/subnets.py stop, checks/subnets.py remove, host/firewall/gateway_isolation.py stop,
+        host/firewall/gateway_isolation.py remove""",
+        night.remove_the_gateway_bridge,
+        stops_containers=True,
     ),
-    safe(
-        "admitting clients is its purpose, and it names them",
-        """guides/expose.md open 4, guides/ipv6.md open, reference/expose.md open 2,
-        router/http/access.py open, router_api/report/advice.py open""",
+    Row("cli/commands/network_actions.py stop", night.share_a_local_network, stops_containers=True),
+    Row(
+        "router_api/report/address_conflicts.py stop",
+        night.move_an_overlapping_network,
+        stops_containers=True,
     ),
-    safe("a comment that states the effect, and a pattern that reads rules", "checks/firewall.py open 2"),
-    safe(
-        "the text says first that containers stop, and that those with --rm are deleted",
-        """base/docker_service.py engine 2, cli/dns_default/changes.py engine, checks/docker.py engine,
+    Row(
+        "attach/address_fixes.py remove, attach/address_fixes.py restart",
+        night.replace_a_fixed_address_during_a_conflict,
+    ),
+    Row(
+        """base/docker_service.py engine, cli/dns_default/changes.py engine, checks/docker.py engine,
         checks/docker_dns.py engine 3, checks/gateway.py engine 2, checks/resolvers.py engine 4,
         lifecycle/gateway_advice.py engine, lifecycle/operations/gateway_bridge.py engine,
-        cli/commands/network_actions.py stop, checks/subnets.py stop,
-        router_api/report/address_conflicts.py stop, guides/dns-setup.md engine, tutorial.md engine 2,
-        guides/backup.md stop 2""",
+        guides/dns-setup.md engine, guides/backup.md engine, tutorial.md engine 2""",
+        night.restart_docker,
+        stops_containers=True,
     ),
-    safe(
-        "it follows 'weave dns-default enable', which prints what a restart of Docker costs",
-        "cli/framework/examples.py engine, guides/backup.md engine",
-    ),
-    safe("it only names the snap's form of a command", "cli/framework/engine_check.py engine"),
-    safe(
-        "it is prose without a command: the operator chooses how to stop the containers",
-        "host/firewall/gateway_isolation.py stop",
-    ),
-    safe(
-        "it affects only weave's own containers, plugin, devices or installation",
-        """daemon_commands.py stop, deploy/router_call.py stop, deploy/legacy.py remove,
-        checks/daemons.py remove 2, lifecycle/checks/daemons.py remove, checks/leftovers.py remove 3,
-        checks/foreign_addresses.py remove 2, guides/install.md remove, guides/upgrades.md remove""",
-    ),
-    safe(
-        "it removes state that Docker no longer uses", "checks/firewall.py remove 2, checks/plugin.py remove"
-    ),
-    safe(
-        "the container keeps its data, and is connected again or has a surplus network",
-        """attach/address_fixes.py remove 2, attach/container.py remove, checks/missing_hubs.py remove,
-        checks/containers.py remove, lifecycle/pending.py remove, guides/compat.md remove 2""",
-    ),
-    safe(
-        "the text names what is removed or disconnected, and leaves the decision to the operator",
-        """checks/devices.py remove, checks/leftover_services.py remove, host/devices/tap.py remove,
-        host/devices/wireguard.py remove, lifecycle/handover.py remove, lifecycle/reset.py remove 3,
-        lifecycle/operations/swarm_plugin.py remove, guides/plugin.md remove 2""",
-    ),
-    safe(
-        "it affects only the containers of the page's own example, as the text says",
-        """README.md remove, tutorial.md remove 2, tutorial.md stop, guides/compose.md remove 2,
-        guides/host-down.md remove, guides/https.md remove, guides/https.md stop""",
+    Row("firewall_fixes.py open, guides/troubleshooting.md open", night.open_ufw),
+    Row(
+        """firewall_fixes.py open 3, guides/troubleshooting.md open, checks/firewall.py open,
+        guides/ipv6.md open""",
+        night.open_firewalld,
     ),
 )
+
+#: Advice that needs another kind of host, after the file and the name of the test that follows it.
+#: Each `restart` here comes from the function whose commands the steps above run.
+IN_OTHER_TESTS = (
+    (
+        "lab/dns/test_inherited_server.py",
+        "test_doctor_reports_the_containers_and_its_fix_makes_their_names_resolve",
+        "checks/docker_dns.py restart",
+    ),
+    (
+        "lab/dns/test_own_project.py",
+        "test_a_running_client_never_gets_a_project_that_had_the_name_beside_its_own",
+        "checks/leftover_services.py restart",
+    ),
+    (
+        "lab/networks/test_recreated_networks.py",
+        "test_subnets_that_hosts_define_apart_are_reported_when_they_meet",
+        "checks/duplicates.py restart, attach/address_fixes.py restart",
+    ),
+    (
+        "lab/networks/test_expose_networks.py",
+        "test_the_documented_rules_admit_a_client_through_firewalld",
+        "reference/expose.md open 2",
+    ),
+    (
+        "lab/datapath/test_mtu_agreement.py",
+        "test_status_shows_containers_that_an_explicit_mtu_has_left_behind",
+        "checks/mtu.py restart",
+    ),
+    (
+        "lab/bridge/test_lan_multicast.py",
+        "test_fallback_route_yields_to_the_lan",
+        "checks/multicast.py restart",
+    ),
+    (
+        "lab/bridge/test_lan_multicast.py",
+        "test_lan_keeps_its_multicast_when_docker_restarts",
+        "checks/multicast.py restart",
+    ),
+    (
+        "lab/bridge/test_gateway_isolation.py",
+        "test_docker_isolates_the_containers_of_a_host_that_filters_all_bridges",
+        "host/firewall/guest_bridges.py open",
+    ),
+    ("lab/doctor/test_fixes.py", "test_bridges", "lifecycle/operations/gateway_bridge.py restart"),
+    (
+        "lab/doctor/test_host_fixes.py",
+        "test_firewalls",
+        "firewall_fixes.py open 4, checks/firewall.py remove 2",
+    ),
+    (
+        "lab/doctor/test_host_fixes.py",
+        "test_swarm_plugin",
+        "checks/daemons.py remove, lifecycle/operations/swarm_plugin.py remove",
+    ),
+    (
+        "lab/doctor/test_lost_settings.py",
+        "test_hub_that_was_recreated_without_its_option",
+        "checks/missing_hubs.py remove",
+    ),
+    (
+        "lab/peers/test_cloned_hosts.py",
+        "test_reset_of_a_copy_while_the_original_is_off",
+        "lifecycle/handover.py remove",
+    ),
+    (
+        "lab/datapath/test_custom_firewalls.py",
+        "test_the_ports_of_an_encrypted_host_are_opened_to_all_but_let_nobody_join",
+        "firewall_fixes.py open 2, lifecycle/membership/join.py open, guides/https.md open",
+    ),
+    (
+        "kernel/test_passwords.py",
+        "test_forged_unencrypted_frames_reach_no_container",
+        "daemon/router_options.py open, guides/launch.md open",
+    ),
+    (
+        "lab/examples/test_tutorial.py",
+        "test_the_tutorial_works_as_written",
+        "tutorial.md remove 2, tutorial.md stop, guides/host-down.md remove",
+    ),
+    (
+        "lab/examples/test_https.py",
+        "test_a_server_publishes_a_site_at_home_and_reaches_nothing_else",
+        "guides/https.md remove",
+    ),
+    ("lab/compose/test_compose_shop.py", "test_the_shop_runs_on_three_hosts", "guides/compose.md remove"),
+    (
+        "lab/compose/test_compose_placement.py",
+        "test_profiles_keep_services_on_their_hosts",
+        "guides/compose.md remove",
+    ),
+    (
+        "packaging/test_pipx.py",
+        "test_the_manual_works_from_installation_to_repair",
+        "guides/upgrades.md remove",
+    ),
+)
+
+#: By the reason.
+NOT_RUN = {
+    "the lab has no snapd": "base/docker_service.py engine, cli/framework/engine_check.py engine",
+    "no command makes Docker lose the container of an endpoint": "checks/plugin.py remove",
+    "it is a pattern that reads rules, not advice": "checks/firewall.py open",
+}
