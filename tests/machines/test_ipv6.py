@@ -41,7 +41,7 @@ def test_doctor_opens_the_firewall_for_ipv6(lab: Lab, machine: Machine, peer: La
     assert set(fixes) == {"firewall.policy", *(["firewall.bridge"] * has_filter)}
     for fix in fixes.values():
         command = fill_in(fix, lab.switch.address6(peer.number))
-        machine.run(command.rpartition("for all of them: ")[2])  # that choice is left to the operator
+        machine.run(command.rpartition("runtime-only settings: ")[2])  # that choice is left to the operator
     peer.run("weave launch --ipv6 $HOST1_IPV6", timeout=300)
     check_connectivity(machine, peer, "-6")
 
