@@ -7,10 +7,10 @@ import re
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.compose import compose_plugin
 from tests.lab.doctor.advice_scene import NAMES, OUTSIDE, Scene, list_fixes, paste
-from tests.lab.doctor.advice_steps import assert_admits_peer, find_port, paste_with_nft
+from tests.lab.doctor.advice_steps import assert_admits_peer, find_port
 from tests.lab.doctor.diagnosis import LIMIT_S, diagnose
 from tests.lab.examples.tutorial import ROOT
-from tests.lab.firewalls import install_firewalls, run_nft, start_firewalld
+from tests.lab.firewalls import install_firewalls, start_firewalld
 from tests.lab.hosts import LabHost
 from tests.lab.networks.shared import problems
 from tests.lab.operations import start
@@ -50,16 +50,6 @@ def connect_again(host: LabHost, *networks: str) -> None:
 
 def start_again(host: LabHost) -> None:
     host.run("docker start kept side", timeout=LIMIT_S)
-
-
-def open_a_bridge_table(scene: Scene) -> None:
-    host = scene.host
-    run_nft(
-        host, "'table bridge own { chain forward { type filter hook forward priority 0; policy drop; }; }'"
-    )
-    paste_with_nft(host, "firewall.bridge")
-    wait_for_ping(host, "kept", host.run(_ADDRESS))
-    run_nft(host, "delete table bridge own")
 
 
 def restart_for_the_mtu(scene: Scene) -> None:

@@ -59,7 +59,6 @@ ROWS = (
 )
 
 NIGHT_ROWS = (
-    Row("firewall_fixes.py open", night.open_a_bridge_table),
     Row("checks/containers.py restart", night.restart_for_the_mtu),
     Row("attach/container.py remove, attach/address_fixes.py remove", night.replace_a_fixed_address),
     Row("checks/leftover_services.py remove", night.remove_a_stopped_service),
@@ -214,6 +213,7 @@ IN_OTHER_TESTS = (
 
 #: By the reason.
 NOT_RUN = {
+    "the lab's kernel may lack `meta ibrname`, for nftables' bridge family": "firewall_fixes.py open",
     "the lab has no snapd": "base/docker_service.py engine, cli/framework/engine_check.py engine",
     "no command makes Docker lose the container of an endpoint": "checks/plugin.py remove",
     "it is a pattern that reads rules, not advice": "checks/firewall.py open",
