@@ -70,7 +70,7 @@ def test_the_fix_for_a_final_reject_says_that_it_ends_with_a_reboot(spare_host):
     server = spare_host
     server.run("iptables -A INPUT -i lo -j ACCEPT; iptables -A INPUT -j REJECT")
     server.run("weave launch-router --encrypt", timeout=180)
-    assert "lasts until a reboot" in find_fix(server, "6784")
+    assert "lasts until a reboot" in find_fix(server, "blocks")
     for finding in diagnose(server):
         if finding["code"].startswith("firewall."):
             server.run(finding["mend"])
