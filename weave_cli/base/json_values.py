@@ -25,6 +25,21 @@ class JsonSyntaxError(JsonError):
     """The data is not JSON, or is nested too deeply."""
 
 
+def describe_error(error: Exception) -> str:
+    """Describe why decoding has failed, and name the mistakes that are common in files edited by hand."""
+    if not isinstance(error, json.JSONDecodeError):
+        return str(error)
+    before, rest = error.doc[: error.pos].rstrip(), error.doc[error.pos :]
+    cause = error.msg
+    if not (before or rest):
+        return "it is empty"
+    if rest.startswith(("//", "/*", "#")):
+        cause = "JSON does not allow comments"
+    elif re.match(r".?,\s*[]}]", before[-1:] + rest):  # Python 3.13 points at the comma, others after it
+        cause = "JSON does not allow a trailing comma"
+    return f"line {error.lineno}, column {error.colno}: {cause}"
+
+
 class Json:
     """A JSON value that has not been validated. Each method raises JsonError if the value does not fit.
 
@@ -43,7 +58,7 @@ class Json:
         try:
             return Json(json.loads(data, parse_float=read_float, parse_constant=read_float))
         except (ValueError, RecursionError) as error:
-            raise JsonSyntaxError(str(error)) from error
+            raise JsonSyntaxError(describe_error(error)) from error
 
     def __repr__(self) -> str:
         return repr(self.raw)

@@ -15,7 +15,7 @@ from typing import Any, Final
 from weave_cli.base.atomic_files import replace_file
 from weave_cli.base.directories import make_directory
 from weave_cli.base.errors import StoreError
-from weave_cli.base.json_values import Json
+from weave_cli.base.json_values import Json, describe_error
 
 #: In the router's state directory: a copy of a member's `password` and shared `options`.
 NETWORK_FILE: Final = "network.json"
@@ -48,7 +48,7 @@ def read_secret_file(path: Path, *required: str) -> dict[str, Any]:
     except OSError as error:
         raise StoreError(f"cannot read {path}: {error.strerror or error}") from error
     except json.JSONDecodeError as error:
-        raise describe_damage(path, f"line {error.lineno}, column {error.colno}: {error.msg}") from None
+        raise describe_damage(path, describe_error(error)) from None
     except (ValueError, RecursionError):
         raise describe_damage(path, "it is not a JSON object") from None
     for key in required:

@@ -10,7 +10,7 @@ from weave_cli.base.atomic_files import rewrite_file
 from weave_cli.base.directories import make_directory
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host, read_small_file, real_host_path
-from weave_cli.base.json_values import Json
+from weave_cli.base.json_values import Json, describe_error
 from weave_cli.cli.dns_default import daemon_json
 from weave_cli.host.system.replaced_servers import DNS_DEFAULT_RECORD
 
@@ -59,7 +59,8 @@ def read_config(path: str) -> str | None:
         daemon_json.read_servers(text)
     except ValueError as error:
         raise HostError(
-            f"{path} is invalid: {error}", hint="Correct the file first; Docker would not start with it."
+            f"{path} is invalid: {describe_error(error)}",
+            hint="Correct the file first; Docker would not start with it.",
         ) from error
     return text
 
