@@ -16,8 +16,8 @@ from typing import Any, Final
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import UsageError
-from weave_cli.base.host_port import join_host_port, split_host_port
-from weave_cli.base.json_values import Json, JsonError
+from weave_cli.base.host_port import join_host_port, split_host_port, split_url
+from weave_cli.base.json_values import Json, JsonError, describe_error
 
 #: This context has no files. It means DOCKER_HOST, or the local socket.
 _DEFAULT_CONTEXT: Final = "default"
@@ -72,6 +72,19 @@ class Endpoint:
     @property
     def is_ssh(self) -> bool:
         return self.host is not None and self.host.startswith("ssh://")
+
+
+def may_lead_to(url: str, listener: str) -> bool:
+    """Whether a URL has the listener's socket under any path, or its TCP port on any host."""
+    if url.startswith("unix://") and listener.startswith("unix://"):
+        return os.path.realpath(url.removeprefix("unix://")) == os.path.realpath(
+            listener.removeprefix("unix://")
+        )
+    return (
+        url.startswith("tcp://")
+        and listener.startswith("tcp://")
+        and split_url(url)[1] == split_url(listener)[1]
+    )
 
 
 def split_client_arguments(text: str) -> list[str]:
@@ -249,7 +262,7 @@ def read_client_config(directory: Path | None) -> tuple[dict[str, Any], str | No
         # After `su`, HOME may be another user's directory, which need not have such a file.
         return {}, _warn(str(path), str(error.strerror)) if os.path.lexists(directory) else None
     except (ValueError, RecursionError) as error:
-        return {}, _warn(str(path), f"invalid JSON: {error}")
+        return {}, _warn(str(path), f"invalid JSON: {describe_error(error)}")
     try:
         values = {key.lower(): value for key, value in document.table().items()}
     except JsonError:

@@ -38,6 +38,11 @@ def host_of(text: str) -> str:
     return split_host_port(text)[0]
 
 
+def split_url(url: str) -> tuple[str, str]:
+    """Return the host and the port of `scheme://[user@]host[:port][/path]`. Either may be empty."""
+    return split_host_port(url.partition("://")[2].rpartition("@")[2].partition("/")[0])
+
+
 def parse_host_port(text: str, *, default_port: int | None = None) -> tuple[str, int]:
     """Parse `host:port` into the host, without brackets and possibly empty, and a port from 0 to 65535.
 

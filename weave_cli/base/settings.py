@@ -17,11 +17,12 @@ from weave_cli.base.docker_endpoint import (
     Endpoint,
     find_config_warning,
     find_endpoint,
+    may_lead_to,
     split_client_arguments,
 )
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import UsageError
-from weave_cli.base.host_port import host_of, parse_listener
+from weave_cli.base.host_port import parse_listener, split_url
 from weave_cli.base.names import (
     DOCKER_BRIDGE,
     HTTP_ADDRESS,
@@ -135,9 +136,8 @@ class Settings:
     @property
     def proxy_name(self) -> str:
         """The host that replaces a wildcard in the proxy's addresses: PROXY_HOST, or that of DOCKER_HOST."""
-        scheme, _, rest = self.client_host.partition("://")
-        host = host_of(rest.rpartition("@")[2].partition("/")[0])
-        return self.proxy_host or (host if scheme == "tcp" else "") or "127.0.0.1"
+        host = split_url(self.client_host)[0] if self.client_host.startswith("tcp://") else ""
+        return self.proxy_host or host or "127.0.0.1"
 
     @property
     def state_volume(self) -> str:
@@ -198,16 +198,33 @@ def _trim(variables: Mapping[str, str]) -> dict[str, str]:
 
 
 def _find_endpoint(variables: Mapping[str, str]) -> Endpoint:
-    """Find Docker itself even if `weave env` points at the proxy, which the command may be stopping."""
-    host = variables.get("DOCKER_HOST", "")
-    is_proxy = host == f"unix://{PROXY_SOCKET}"
-    if is_proxy or ("ORIG_DOCKER_HOST" in variables and host.endswith(f":{PROXY_PORT}")):
-        variables = _with_original_host(variables)
-    return find_endpoint(variables)
+    """Find Docker itself if the endpoint is its proxy, which the command may be stopping.
+
+    This recognizes the default socket, and the default port on the host of the original engine. Any other
+    address needs proof: see deploy/proxy_bypass.py.
+    """
+    endpoint = find_endpoint(variables)
+    url = endpoint.host or ""
+    has_port = "ORIG_DOCKER_HOST" in variables and may_lead_to(url, f"tcp://:{PROXY_PORT}")
+    if has_port or _is_proxy_socket(endpoint):
+        original = find_endpoint(_with_original_host(variables))
+        if endpoint.is_socket or split_url(url)[0] == split_url(original.host or "")[0]:
+            return original
+    return endpoint
+
+
+def _is_proxy_socket(endpoint: Endpoint) -> bool:
+    return may_lead_to(endpoint.host or "", f"unix://{PROXY_SOCKET}")
 
 
 def _with_original_host(variables: Mapping[str, str]) -> dict[str, str]:
-    return {**variables, "DOCKER_HOST": variables.get("ORIG_DOCKER_HOST", "")}
+    """Undo `weave env`. If that does not lead to the engine behind the proxy, select the default socket."""
+    restored = {**variables, "DOCKER_HOST": variables.get("ORIG_DOCKER_HOST", "")}
+    proxy, original = find_endpoint(variables), find_endpoint(restored)
+    is_other_host = proxy.is_socket and not original.is_socket
+    if is_other_host or original.host == proxy.host or _is_proxy_socket(original):
+        return {**variables, "DOCKER_HOST": f"unix://{DOCKER_SOCKET}", "DOCKER_CLIENT_ARGS": ""}
+    return restored
 
 
 def read_original_settings() -> Settings:

@@ -16,9 +16,11 @@ from weave_cli.cli.output.progress import Progress
 from weave_cli.deploy.builds import SWARM_PLUGIN, list_versions, warn_about_outdated
 from weave_cli.deploy.image.architecture import find_foreign_architecture
 from weave_cli.deploy.image.builder import ensure_image
+from weave_cli.deploy.proxy_bypass import bypass_proxy
 
 
 def setup() -> None:
+    bypass_proxy(read_settings())
     with any_docker_session() as (docker, settings, progress):
         check_engine(settings, get_output().notice)
         if platform.system() == "Linux" and not find_foreign_architecture(settings):
@@ -39,7 +41,7 @@ def show_versions(*, needs_docker: bool = True) -> None:
     versions: dict[str, str | None] = dict.fromkeys(keys.values())
     outdated: list[str] = []
     with nullcontext() if needs_docker else suppress(WeaveError), Progress(output.notice) as progress:
-        settings = read_settings()
+        settings = bypass_proxy(read_settings())
         for component, number in list_versions(settings, progress):
             versions[keys[component]] = number
             if component == "router":

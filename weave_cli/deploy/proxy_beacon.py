@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final
 
+from weave_cli.base.docker_endpoint import may_lead_to
 from weave_cli.base.errors import DockerError, UsageError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.names import DOCKER_DIRECTORY, PROXY_BEACON, PROXY_CONTAINER
@@ -16,7 +17,7 @@ from weave_cli.base.settings import Settings
 from weave_cli.base.unix_connection import connect_unix, is_served_by_root
 from weave_cli.engine import lookup
 from weave_cli.engine.facts import OurContainer
-from weave_cli.net.proxy_listeners import advertise, parse_listen_address
+from weave_cli.net.proxy_listeners import parse_listen_address
 
 _TIMEOUT_S: Final = 2.0
 _MAX_BYTES: Final = 65536
@@ -42,10 +43,9 @@ def _query_beacon(path: str) -> tuple[str, ...] | None:
     return _parse_addresses(text.decode("utf-8", "replace").split("\n")[:-1])
 
 
-def points_to_proxy(settings: Settings) -> bool:
-    """Return whether the user's DOCKER_HOST is an address of the running proxy."""
-    addresses = find_proxy() or ()
-    return settings.client_host in [advertise(address, settings.proxy_name) for address in addresses]
+def points_to_proxy(url: str) -> bool:
+    """Return whether a URL, if it leads to this host, is an address of the running proxy."""
+    return any(may_lead_to(url, address) for address in find_proxy() or ())
 
 
 def find_older_proxy(settings: Settings) -> tuple[str, ...] | None:

@@ -1,45 +1,54 @@
-"""Points commands at Docker itself if DOCKER_HOST is the proxy, which they may be about to stop.
+"""Points commands at Docker itself if their endpoint is the proxy, which they may be about to stop.
 
-The settings recognize the proxy's default addresses. Any other address needs proof, because the user may have
-switched to another engine since `weave env`.
+The settings recognize the addresses that cannot belong to another engine. Any other address needs proof,
+because the user may have switched to another host's proxy since `weave env`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 from contextlib import suppress
 
+from weave_cli.base.docker_endpoint import may_lead_to
 from weave_cli.base.errors import DockerError, WeaveError
-from weave_cli.base.names import PROXY_CONTAINER
-from weave_cli.base.settings import Settings, read_original_settings, restore_docker_host
+from weave_cli.base.names import PROXY_CONTAINER, PROXY_PORT
+from weave_cli.base.settings import Settings, read_original_settings, read_settings, restore_docker_host
 from weave_cli.deploy import flags
 from weave_cli.deploy.host_config import read_config
 from weave_cli.deploy.proxy_beacon import list_listeners, points_to_proxy
 from weave_cli.engine import lookup
-from weave_cli.net.proxy_listeners import advertise
+from weave_cli.engine.facts import read_our_container
+from weave_cli.net.proxy_listeners import ANY_ADDRESS, advertise
 
 
-def bypass_proxy(settings: Settings) -> None:
-    """Make the rest of this process use the engine behind the proxy, if DOCKER_HOST is the proxy."""
-    if settings.original_docker_host is None and not points_to_proxy(settings):
-        return
-    with suppress(WeaveError, OSError):  # the command itself reports an engine that fails
-        if _is_proxy_of(settings, read_original_settings()):
-            restore_docker_host()
+def bypass_proxy(settings: Settings) -> Settings:
+    """Make the rest of this process use the engine behind the proxy, if the endpoint is the proxy."""
+    if settings.original_docker_host is not None or points_to_proxy(settings.docker_url):
+        with suppress(WeaveError, OSError):  # the command itself reports an engine that fails
+            if _is_proxy_of(settings, read_original_settings()):
+                restore_docker_host()
+                return read_settings()
+    return settings
 
 
 def _is_proxy_of(settings: Settings, original: Settings) -> bool:
+    url = settings.docker_url
     try:
-        proxy = lookup.find_our_container(settings, PROXY_CONTAINER)
+        details = lookup.inspect_container(settings, PROXY_CONTAINER)
     except DockerError:  # the proxy may be stopped
         is_local = settings.original_docker_host is not None and original.endpoint.is_socket
-        config = read_config() if is_local else None
-        stored = config.get("proxy", flags.LISTEN) if config else None
-        return _is_among(settings.client_host, stored or (), original.proxy_name)
-    if proxy is None or not _is_among(settings.client_host, list_listeners(proxy), settings.proxy_name):
+        return is_local and url in [advertise(listener, original.proxy_name) for listener in _list_stored()]
+    proxy = read_our_container(details)
+    if not (details and proxy and any(may_lead_to(url, listener) for listener in list_listeners(proxy))):
         return False
-    return lookup.find_our_container(original, proxy.id) is not None
+    # A copy of the host has the same container ID, but not the same process and start time.
+    counterpart = lookup.inspect_container(original, proxy.id)
+    return counterpart is not None and counterpart["State"] == details["State"]
 
 
-def _is_among(address: str, listeners: Iterable[str], host: str) -> bool:
-    return any(advertise(listener, host) == address for listener in listeners)
+def _list_stored() -> Sequence[str]:
+    """Return the local proxy's addresses. Assume the default port after a reset, and without root."""
+    with suppress(WeaveError, OSError):
+        if config := read_config():
+            return config.get("proxy", flags.LISTEN) or ()
+    return [f"tcp://{ANY_ADDRESS}:{PROXY_PORT}"]

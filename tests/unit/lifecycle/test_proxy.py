@@ -178,11 +178,11 @@ def test_listen_addresses_are_parsed_and_advertised(text: str, shown: str, adver
 
 def test_commands_bypass_the_proxy_in_docker_host() -> None:
     by_socket = read_settings({"DOCKER_HOST": "unix:///var/run/weave/weave.sock"})
-    by_port = read_settings({"DOCKER_HOST": "tcp://127.0.0.1:12375", "ORIG_DOCKER_HOST": "unix:///d.sock"})
+    by_port = read_settings({"DOCKER_HOST": "tcp://one:12375", "ORIG_DOCKER_HOST": "tcp://one:2376"})
     other = read_settings({"DOCKER_HOST": "tcp://127.0.0.1:2375", "ORIG_DOCKER_HOST": ""})
 
     assert by_socket.docker_socket == "/var/run/docker.sock"
-    assert by_port.docker_socket == "/d.sock"
+    assert by_port.docker_url == "tcp://one:2376"
     assert other.endpoint.host == "tcp://127.0.0.1:2375"
     assert other.proxy_name == "127.0.0.1"
     assert read_settings({"DOCKER_HOST": "tcp://10.1.2.3:2375"}).proxy_name == "10.1.2.3"

@@ -101,11 +101,10 @@ class WeaveCommand(click.Command):
         needs = self.find_needs(ctx)
         if needs is not Needs.NOTHING and not ctx.meta.get(LOCAL):
             settings = read_settings()
-            if needs is Needs.HOST and settings.endpoint.host == settings.client_host:
+            if settings.endpoint.host and (needs is Needs.HOST or settings.docker_url.startswith("tcp://")):
                 from weave_cli.deploy.proxy_bypass import bypass_proxy
 
-                bypass_proxy(settings)
-                settings = read_settings()
+                settings = bypass_proxy(settings)
             if runs_remotely(needs, settings):
                 from weave_cli.cli.framework.remote import forward
 

@@ -73,6 +73,11 @@ def config() -> None:
 
 def _find_address(settings: Settings) -> str:
     """Return the proxy's first address. Raises RouterError if there is no proxy."""
+    from weave_cli.deploy.proxy_beacon import find_older_proxy, find_proxy
+    from weave_cli.deploy.proxy_bypass import bypass_proxy
+
+    if settings.docker_url.startswith("tcp://"):
+        settings = bypass_proxy(settings)
     if runs_remotely(Needs.ROUTER, settings):
         from weave_cli.cli.framework.remote import run_remotely_as_json
 
@@ -87,8 +92,6 @@ def _find_address(settings: Settings) -> str:
                 code=Code.PROXY_ABSENT,
             )
         return address
-    from weave_cli.deploy.proxy_beacon import find_older_proxy, find_proxy
-
     addresses = find_proxy() or find_older_proxy(settings)
     if not addresses:
         raise RouterError(_NO_PROXY, code=Code.PROXY_ABSENT)

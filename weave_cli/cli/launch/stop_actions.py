@@ -78,9 +78,9 @@ def _open_session(*, dry_run: bool, waits_for_docker: bool = False) -> Iterator[
     access = docker_session() if dry_run else exclusive_session(waits_for_docker=waits_for_docker)
     with access as (docker, settings, progress):
         settings = read_stored_settings(settings)
-        used_proxy = points_to_proxy(settings)
+        used_proxy = points_to_proxy(settings.client_host)
         yield Session(docker, LOCAL_HOST, settings, progress, is_dry_run=dry_run)
-    if used_proxy and not points_to_proxy(settings):
+    if used_proxy and not points_to_proxy(settings.client_host):
         # on stdout, as the original script did
         get_output().show(
             "WARNING: DOCKER_HOST points to the proxy, which is being stopped: 'eval $(weave env --restore)'"
