@@ -181,13 +181,14 @@ class _Api:
 
     def create_volume(self, name: str, *, labels: Mapping[str, str]) -> dict[str, Any]:
         self.engine.volumes.add(name)
-        return {"Name": name, "Mountpoint": f"/volumes/{name}/_data"}
+        return self.inspect_volume(name)
 
     def inspect_volume(self, name: str) -> dict[str, Any]:
         if name not in self.engine.volumes:
             raise NotFound(f"no such volume: {name}")
         labels = None if name in self.engine.unlabelled_volumes else {LABEL: __version__}
-        return {"Name": name, "Mountpoint": f"/volumes/{name}/_data", "Labels": labels}
+        volume = {"Name": name, "Driver": "local", "Mountpoint": f"/volumes/{name}/_data", "Labels": labels}
+        return volume | self.engine.volume_details.get(name, {})
 
     def remove_volume(self, name: str, *, force: bool = False) -> None:
         if name not in self.engine.volumes and not force:

@@ -75,6 +75,8 @@ class FakeEngine:
     volumes: set[str] = field(default_factory=set)
     unlabelled_volumes: set[str] = field(default_factory=set)
     """Those of `volumes` that weave did not create."""
+    volume_details: dict[str, dict[str, Any]] = field(default_factory=dict)
+    """Further keys of a volume's inspection, such as `Options`."""
     images: list[FakeImage] = field(default_factory=lambda: [FakeImage("sha256:0")])
     """All containers use the image `sha256:0`."""
     root_files: dict[str, bytes] = field(default_factory=dict)
@@ -282,8 +284,7 @@ class FakeEngine:
             case ["images", "json"]:
                 return [{"Id": image.id} for image in self.list_images(_read_filters(query))]
             case ["images", *name, "json"] if name:
-                image = self.get_image("/".join(name))
-                return {"Id": image.id, "Config": {"Labels": image.labels}}
+                return self.get_image("/".join(name)).attrs
             case ["plugins", key, "json"]:
                 return self._inspect_plugin(key)
             case ["info"]:

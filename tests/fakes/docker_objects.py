@@ -153,6 +153,11 @@ class FakeImage:
     changes: Sequence[str] = ()
     """The Dockerfile instructions that it was imported with."""
     size: int = 0
+    comment: str = "Imported from -"
+
+    @property
+    def attrs(self) -> dict[str, Any]:
+        return {"Id": self.id, "Comment": self.comment, "Config": {"Labels": self.labels}}
 
     @property
     def tags(self) -> list[str]:

@@ -223,11 +223,6 @@ def inspect_image(docker: Docker | Settings, name: str, *, platform: str = "") -
     return _inspect(docker, f"image {name}", lambda api: send_request(api, "GET", path).json())
 
 
-def list_image_ids(docker: Docker | Settings, filters: Mapping[str, Any]) -> list[str]:
-    """Return the IDs of the images that match the filters of `docker images`."""
-    return [row["Id"] for row in _list(docker, "images", lambda api: api.images(filters=dict(filters)))]
-
-
 def has_image(docker: Docker | Settings, name: str) -> bool:
     return inspect_image(docker, name) is not None
 

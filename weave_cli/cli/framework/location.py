@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
-from weave_cli.base.host_port import host_of
+from weave_cli.base.host_port import split_url
 from weave_cli.base.settings import Settings, host_root
 
 
@@ -33,6 +33,7 @@ class RemoteCommand:
     stdin: bytes = field(default=b"", repr=False)
     output_path: str | None = None
     """The local file that receives the command's stdout."""
+    starts_daemons: bool = False
 
 
 def must_run_remotely(
@@ -62,7 +63,6 @@ def runs_remotely(needs: Needs, settings: Settings) -> bool:
 
 def find_remote_host(settings: Settings) -> str | None:
     """In a command that runs for a user on another machine, return that user's name for this host."""
-    scheme, _, rest = settings.client_host.partition("://")
-    if host_root() is None or scheme not in ("ssh", "tcp"):
+    if host_root() is None or not settings.client_host.startswith(("ssh://", "tcp://")):
         return None
-    return host_of(rest.rpartition("@")[2].partition("/")[0])
+    return split_url(settings.client_host)[0]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import shutil
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -22,11 +22,11 @@ from weave_cli.deploy.extra_options import resolve_variables
 from weave_cli.deploy.helper_container import STDOUT, OnOutput, run_in_container, run_in_helper
 from weave_cli.deploy.helper_request import HelperRequest
 from weave_cli.deploy.image.architecture import find_foreign_architecture
-from weave_cli.deploy.image.builder import build_image
+from weave_cli.deploy.image.builder import build_image, ensure_image, list_images
 from weave_cli.deploy.image.recipe import find_content_id
 from weave_cli.engine.client import open_docker, read_info
 from weave_cli.engine.errors import QueryError
-from weave_cli.engine.lookup import inspect_container, list_image_ids
+from weave_cli.engine.lookup import find_image_id, inspect_container
 from weave_cli.engine.support import check_supported
 
 
@@ -71,6 +71,9 @@ def forward(
             progress.clear()
             on_output(stream, data)
 
+        if command.starts_daemons and (content := find_content_id()) and _find_image(settings, content):
+            # Libraries may have been updated, and a helper container cannot rebuild the image.
+            ensure_image(open_docker(settings), progress)
         return run_on_docker_host(settings, request, show, progress, needs_host=needs is Needs.HOST)
 
 
@@ -172,10 +175,9 @@ def _plugin_has_content(settings: Settings, content: str) -> bool:
 
 def _find_image(settings: Settings, content: str | None) -> str | None:
     """Find this installation's image or, if this machine cannot build one, an image of the same version."""
-    filters: Mapping[str, Any] = (
-        {"reference": [image_name()]} if content is None else {"label": [f"{CONTENT_LABEL}={content}"]}
-    )
-    return next(iter(list_image_ids(settings, filters)), None)
+    if content is None:
+        return find_image_id(settings, image_name())
+    return next((image.id for image in list_images(open_docker(settings), content)), None)
 
 
 def _build_image(settings: Settings, reporter: Reporter) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 import click
@@ -109,7 +110,7 @@ class LaunchCommand(WeaveCommand):
 
         if self.name in ("launch", "launch-router"):
             remote_launch.check_first_launch(read_settings(), ctx.params)
-        return remote_launch.inline_files(ctx.meta[ARGUMENTS], ctx.params)
+        return replace(remote_launch.inline_files(ctx.meta[ARGUMENTS], ctx.params), starts_daemons=True)
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         warn = get_output(ctx).notice

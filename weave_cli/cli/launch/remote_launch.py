@@ -7,15 +7,14 @@ from contextlib import suppress
 from typing import Any
 
 from weave_cli.base.errors import DockerError
-from weave_cli.base.names import CONTENT_LABEL
 from weave_cli.base.settings import Settings
 from weave_cli.cli.framework.command import replace_file
 from weave_cli.cli.framework.location import RemoteCommand
 from weave_cli.cli.members.tokens import read_token_file
 from weave_cli.deploy.address_pools import check_pools_as_client
+from weave_cli.deploy.image.builder import list_images
 from weave_cli.deploy.own_containers import has_volume
 from weave_cli.engine.client import open_docker
-from weave_cli.engine.lookup import list_image_ids
 from weave_cli.lifecycle.membership.passwords import read_passwords_for_remote
 
 
@@ -41,7 +40,5 @@ def check_first_launch(settings: Settings, parameters: Mapping[str, Any]) -> Non
         return
     with suppress(DockerError):  # reported when the helper is started
         client = open_docker(settings)
-        if not (
-            list_image_ids(client, {"label": [CONTENT_LABEL]}) or has_volume(client, settings.state_volume)
-        ):
+        if not (list_images(client) or has_volume(client, settings.state_volume)):
             check_pools_as_client(client)

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Literal
 
 from docker.errors import APIError, ImageNotFound
+from docker.models.images import Image
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import DockerError
@@ -38,9 +39,10 @@ def ensure_image(client: Docker, reporter: Reporter) -> None:
         build_image(client, reporter.progress)
 
 
-def find_image(client: Docker) -> ImageState:
+def find_image(client: Docker, *, is_local: bool = False) -> ImageState:
     """Return whether Docker has our image, and whether it was built from this installation.
 
+    is_local: the installation is on Docker's host, so a helper container can check its libraries too.
     Raises DockerError, or HostError if no image can be built on this host.
     """
     with docker_errors("look up the image"):
@@ -50,7 +52,7 @@ def find_image(client: Docker) -> ImageState:
             return "missing"
     if image.labels.get(CONTENT_LABEL) != content_id():
         return "stale"
-    return "aged" if _has_old_libraries(image.labels) else "current"
+    return "aged" if _has_old_libraries(image.labels, is_local=is_local) else "current"
 
 
 def restore_image(client: Docker) -> bool:
@@ -58,20 +60,34 @@ def restore_image(client: Docker) -> bool:
 
     Several machines, each with its own installation, may share one engine.
     """
+    current = [image for image in list_images(client, content_id()) if not _has_old_libraries(image.labels)]
     with docker_errors("look up the image"):
-        images = client.images.list(filters={"label": f"{CONTENT_LABEL}={content_id()}"})
-        current = [image for image in images if not _has_old_libraries(image.labels)]
         if current:
             current[0].tag(*image_name().split(":"))
     return bool(current)
 
 
-def _has_old_libraries(labels: Mapping[str, str]) -> bool:
+def list_images(client: Docker, content: str | None = None) -> list[Image]:
+    """Return the images that weave has built, newest first: all, or those with this content ID."""
+    with docker_errors("list images"):
+        images = client.images.list(
+            filters={"label": f"{CONTENT_LABEL}={content}" if content else CONTENT_LABEL}
+        )
+    return list(filter(_is_imported, images))
+
+
+def _is_imported(image: Image) -> bool:
+    """An image that is derived from ours inherits its labels, but not the comment of Docker's import."""
+    return bool(image.attrs.get("Comment") == "Imported from -")
+
+
+def _has_old_libraries(labels: Mapping[str, str], *, is_local: bool = False) -> bool:
     """Whether the host's libraries have changed since the image with these labels was built.
 
-    Always False inside the image, where the host's libraries cannot be checked.
+    Inside the image, which cannot rebuild itself, this is False unless `is_local` is set.
     """
-    return read_own_content() is None and bool(find_changed_libraries(labels.get(LIBRARIES_LABEL, "")))
+    is_checked = is_local or read_own_content() is None
+    return is_checked and bool(find_changed_libraries(labels.get(LIBRARIES_LABEL, "")))
 
 
 def build_image(client: Docker, on_progress: Callable[[str], None]) -> str:
@@ -120,7 +136,8 @@ def parse_import_response(response: str) -> str:
 def _remove_unless_used(client: Docker, image_id: str) -> None:
     """Remove the image unless a container uses it or it has another tag."""
     with contextlib.suppress(APIError):
-        if not client.images.get(image_id).tags and not _would_removal_block(client):
+        image = client.images.get(image_id)
+        if _is_imported(image) and not image.tags and not _would_removal_block(client):
             client.api.remove_image(image_id)
 
 
@@ -131,11 +148,9 @@ def _would_removal_block(client: Docker) -> bool:
 
 def list_outdated_images(client: Docker) -> list[str]:
     """Return the names or IDs of the images of other builds, without those that the user has tagged."""
-    with docker_errors("list images"):
-        images = client.images.list(filters={"label": CONTENT_LABEL})
     return [
         name
-        for image in images
+        for image in list_images(client)
         if all(re.fullmatch(rf"{IMAGE_REPOSITORY}:[\d.]+", tag) for tag in image.tags)
         and not (image_name() in image.tags and find_content_id() in (None, image.labels[CONTENT_LABEL]))
         for name in image.tags or [str(image.id)]

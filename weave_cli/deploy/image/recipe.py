@@ -15,6 +15,7 @@ from typing import Final
 
 from weave_cli import __version__
 from weave_cli.base.errors import HostError
+from weave_cli.base.host_files import on_host, real_host_path
 from weave_cli.deploy.image import installation
 from weave_cli.deploy.image.fips import is_fips_mode
 
@@ -68,7 +69,7 @@ def find_changed_libraries(described: str) -> list[str]:
         path = line.rsplit(" ", 2)[0]
         present = ""
         with suppress(FileNotFoundError):
-            present = _fingerprint(Path(path))
+            present = _fingerprint(Path(path), on_host(real_host_path(path)))
         if present != line:
             changed.append(path)
     return changed
@@ -89,6 +90,6 @@ def _describe(distribution: installation.Distribution) -> str:
     return f"{facts.name} {facts.version} {_fingerprint(path)}"
 
 
-def _fingerprint(path: Path) -> str:
-    status = path.stat()
+def _fingerprint(path: Path, location: Path | None = None) -> str:
+    status = (location or path).stat()
     return f"{path} {status.st_size} {status.st_mtime_ns}"

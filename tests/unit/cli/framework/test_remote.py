@@ -9,6 +9,7 @@ from tests.fakes.reporter import FakeReporter
 from weave_cli.base.errors import HostError
 from weave_cli.base.names import CONTENT_LABEL, image_name
 from weave_cli.base.settings import read_settings
+from weave_cli.cli import root
 from weave_cli.cli.framework import remote
 from weave_cli.deploy.helper_request import HelperRequest
 from weave_cli.deploy.image import recipe
@@ -21,6 +22,7 @@ def send(served_engine: FakeEngine, monkeypatch: pytest.MonkeyPatch) -> Send:
     """Sends a request, and returns the container or image in which it ran, and its environment."""
     served_engine.images = [
         FakeImage("sha256:theirs", image_name(), {CONTENT_LABEL: "another"}),
+        FakeImage("sha256:derived", "mine:latest", {CONTENT_LABEL: "c0ffee"}, comment=""),
         FakeImage("sha256:ours", labels={CONTENT_LABEL: "c0ffee"}),
     ]
     runs: list[tuple[str, dict[str, str]]] = []
@@ -39,6 +41,7 @@ def send(served_engine: FakeEngine, monkeypatch: pytest.MonkeyPatch) -> Send:
         return run
 
     monkeypatch.setattr(recipe, "content_id", lambda: "c0ffee")
+    monkeypatch.setattr("weave_cli.engine.client._read_versions", lambda _: ("28.5.2", "1.51"))
     monkeypatch.setattr(remote, "run_in_helper", run_in)
     monkeypatch.setattr(remote, "run_in_container", run_in)
     return send
@@ -74,3 +77,29 @@ def test_image_of_the_same_version_is_used_if_none_can_be_built(
     with pytest.raises(HostError, match="lacks image weave-cli") as caught:
         send(needs_host=True)
     assert "weave setup" in (caught.value.hint or "")
+
+
+@pytest.mark.parametrize(
+    ("line", "is_updated", "builds"),
+    [
+        ("relaunch", True, True),
+        ("launch-proxy", True, True),
+        ("relaunch", False, False),
+        ("stop", True, False),
+    ],
+)
+def test_client_rebuilds_the_image_for_a_launch_after_a_library_update(
+    served_engine: FakeEngine, mocker, tmp_path, line: str, is_updated: bool, builds: bool
+) -> None:
+    mocker.patch("weave_cli.engine.client._read_versions", return_value=("28.5.2", "1.51"))
+    mocker.patch("os.geteuid", return_value=1000)
+    mocker.patch.object(remote, "run_in_helper", return_value=0)
+    build = mocker.patch("weave_cli.deploy.image.builder.build_image")
+    library = tmp_path / "libssl.so"
+    library.write_text("1")
+    served_engine.images = [image := FakeImage("sha256:0", image_name())]
+    image.labels[recipe.LIBRARIES_LABEL] = recipe.describe_libraries([library])
+    if is_updated:
+        library.write_text("12")
+    assert root.run([line]) == 0
+    assert build.called == builds

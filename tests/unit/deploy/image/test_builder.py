@@ -5,8 +5,10 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.docker_engine import FakeEngine, FakeImage
+from tests.fakes.reporter import FakeReporter
 from weave_cli.base.errors import DockerError
 from weave_cli.base.names import CONTENT_LABEL, image_name
+from weave_cli.base.settings import HOST_ROOT
 from weave_cli.deploy.image import builder, recipe
 from weave_cli.deploy.image.builder import (
     build_image,
@@ -131,3 +133,27 @@ def test_every_error_format_is_reported(line: str, reason: str) -> None:
 
 def test_values_are_quoted_for_docker() -> None:
     assert quote(r'/a b/$c"d\e') == r'"/a b/\$c\"d\\e"'
+
+
+@pytest.mark.parametrize("name", ["", "mine:latest", "weave-cli:0.1.0"])
+def test_derived_image_is_neither_retagged_nor_removed(engine: FakeEngine, name: str) -> None:
+    derived = FakeImage("sha256:mine", name, {CONTENT_LABEL: "c0ffee"}, comment="buildkit.dockerfile.v0")
+    engine.images = [derived]
+    builder.ensure_image(engine.client, FakeReporter())
+    assert engine.get_image(image_name()).id == "sha256:new"
+    builder.remove_outdated_images(engine.client)
+    assert derived in engine.images and derived.name == name
+
+
+def test_helper_container_checks_the_libraries_of_a_local_installation(
+    engine: FakeEngine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    library = tmp_path / "libssl.so"
+    library.write_text("1")
+    label = recipe.describe_libraries([library]).removeprefix(str(tmp_path))
+    set_image(engine, "c0ffee").labels[recipe.LIBRARIES_LABEL] = label
+    monkeypatch.setenv(HOST_ROOT, str(tmp_path))
+    monkeypatch.setattr(builder, "read_own_content", lambda: "c0ffee")
+    assert find_image(engine.client, is_local=True) == "current"
+    library.write_text("12")
+    assert [find_image(engine.client), find_image(engine.client, is_local=True)] == ["current", "aged"]

@@ -10,6 +10,7 @@ from weave_cli.base.errors import DockerError
 from weave_cli.base.names import BRIDGE, DEFAULT_RANGE, image_name
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
+from weave_cli.cli.framework.location import find_remote_host
 from weave_cli.deploy import address_pools, flags
 from weave_cli.deploy.builds import SWARM_PLUGIN, is_outdated
 from weave_cli.deploy.image.builder import find_image
@@ -100,7 +101,7 @@ def _check_range(client: Docker, weave_range: Cidr) -> Iterator[Finding]:
 
 def check_image(context: CheckContext) -> Iterator[Finding]:
     name = image_name()
-    state = find_image(context.docker)
+    state = find_image(context.docker, is_local=find_remote_host(context.settings) is None)
     if state == "current":
         yield ok("image.current", f"{name} matches this installation")
     elif state == "missing":
