@@ -28,6 +28,8 @@ from weave_cli.base.errors import RouterError
 from weave_cli.base.reporter import Reporter
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
+from weave_cli.engine.facts import read_row_name
+from weave_cli.host.devices.guest import find_guest_ports
 from weave_cli.net.addresses import Cidr
 from weave_cli.router_api.allocation_pause import pause_allocation
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
@@ -59,7 +61,14 @@ def restore_router_state(client: Docker, api: RouterClient, reporter: Reporter) 
     reporter.progress("registering containers with the router")
     # List owners before containers, so that a new container's addresses are not released.
     owned = api.list_owned()
-    attached = [(container, list(list_attached(container))) for container in lookup.list_running(client)]
+    inspected = lookup.inspect_rows(client, lookup.list_container_rows(client))
+    for row in inspected.busy:
+        if find_guest_ports(row["Id"], owned.get(row["Id"], ())):
+            reporter.notice(
+                f"Docker has locked container {read_row_name(row)}, so its name is not registered yet."
+                " On a host without plugin and proxy, run this after the lock: weave attach-router"
+            )
+    attached = [(container, list(list_attached(container))) for container in inspected.running]
     used = [*list_assigned_by_docker(client), *list_exposed(), *(use for _, uses in attached for use in uses)]
     _compare_addresses(client, api, owned, used, reporter)
     for container, uses in attached:

@@ -38,18 +38,19 @@ def test_locked_containers_affect_no_others_and_lose_nothing(spare_host):
     attached = host.run("weave attach attached").strip()
     container_id = host.run("docker inspect -f '{{.Id}}' attached").strip()
     host.run("! docker run --name stopped --net=weave busybox false")
-    interfaces = host.run("weave ps | grep 10.32.0.9/").strip()
+    interfaces = sorted(host.run("weave ps").splitlines())
     problems = list_problems(host, "")
 
     with locked(host, "db", "plain", "attached", "stopped"):
         host.run(f"setsid -f {_EXEC} >/tmp/exec 2>&1 </dev/null")
         result = host.sh("weave ps")
-        assert interfaces in result.stdout.splitlines()
+        assert sorted(result.stdout.splitlines()) == interfaces
         assert "busy containers: attached, db, plain." in result.stderr
         assert list_problems(host, "") == problems
         for command in ("reset --force --dry-run", "dns-default enable --no-fallback"):
             assert "busy containers: attached, db, plain" in host.run(f"weave {command} 2>&1")
         host.run("weave dns-default disable")
+        assert "until 'weave attach': attached." in host.run("weave reset --force --dry-run 2>&1")
         start(host, "client", "--net=weave $(weave dns-args)")
         check_restart(host, "weave relaunch --recreate router")
     until(lambda: host.run("cat /tmp/exec"), 30, "the proxy responds")
@@ -57,7 +58,9 @@ def test_locked_containers_affect_no_others_and_lose_nothing(spare_host):
 
     with locked(host, "db", "attached"):
         check_restart(host, "docker restart weaveplugin weaveproxy && weave relaunch --recreate router")
-        host.run(f"weave stop && {LOSE_VOLUME} && weave launch")
+        notices = host.run(f"weave stop && {LOSE_VOLUME} && weave launch 2>&1")
+        (advice,) = (line for line in notices.splitlines() if line.endswith("weave attach-router"))
+        assert "container attached," in advice
         assert start(host, "new") != attached
         assert host.sh(f"docker run --rm --net=weave --ip {attached} busybox true").status != 0
         assert is_locked(host, "attached")

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
 from weave_cli.base.error_codes import ExitStatus
+from weave_cli.base.errors import RouterError
 from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, MESH_NETWORK, host_link
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.framework.output_options import get_output, report_no_effect
@@ -16,8 +17,10 @@ from weave_cli.engine import lookup
 from weave_cli.engine.facts import SHORT_ID_LENGTH, RunningContainer
 from weave_cli.engine.listed import read_listed
 from weave_cli.host.devices.container_links import read_peer_addresses
+from weave_cli.host.devices.guest import find_guest_ports
 from weave_cli.host.netlink.netns import read_interfaces
 from weave_cli.net.addresses import Cidr, format_address
+from weave_cli.router_api.sync import RouterClient
 
 _HEADER: Final = ("CONTAINER", "NAME", "MAC ADDRESS", "IP ADDRESSES", "NETWORK", "SERVICE", "HEALTH")
 
@@ -78,8 +81,11 @@ def list_attached_interfaces(names: Sequence[str], settings: Settings) -> Iterat
         for running in inspected.running:
             if not running.is_on_host:
                 yield from _list_interfaces(running, running.id[:SHORT_ID_LENGTH])
+        owned: Mapping[str, Sequence[Cidr]] = {}
+        with suppress(RouterError):
+            owned = RouterClient(settings.http_address).list_owned() if inspected.busy else {}
         for row in inspected.busy:
-            yield from _list_endpoints(read_listed(row))
+            yield from _list_busy(read_listed(row), owned.get(row["Id"], ()))
     for name in names:
         if name == EXPOSE_OWNER:
             yield from _list_interfaces(None, name)
@@ -100,11 +106,12 @@ def _list_interfaces(container: RunningContainer | None, owner: str) -> Iterator
                 yield _describe(container, owner, interface.mac, addresses)
 
 
-def _list_endpoints(container: RunningContainer) -> Iterator[AttachedInterface]:
-    """Yield the interfaces that the plugin has given to a busy container, whose process is unknown."""
-    for endpoint in container.endpoints:
-        if addresses := tuple(read_peer_addresses(host_link(endpoint.id))):
-            yield _describe(container, container.id[:SHORT_ID_LENGTH], endpoint.mac, addresses)
+def _list_busy(container: RunningContainer, owned: Sequence[Cidr]) -> Iterator[AttachedInterface]:
+    """Yield the interfaces of a busy container, whose process is unknown. owned: by the router's records."""
+    ports = {host_link(endpoint.id): endpoint.mac for endpoint in container.endpoints}
+    for port, mac in (ports | find_guest_ports(container.id, owned)).items():
+        if addresses := tuple(read_peer_addresses(port)):
+            yield _describe(container, container.id[:SHORT_ID_LENGTH], mac, addresses)
 
 
 def _describe(

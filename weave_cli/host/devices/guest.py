@@ -15,7 +15,7 @@ from typing import Final
 from weave_cli.base.clock import read_steady
 from weave_cli.base.names import GUEST_LINK, GUEST_LINK_PREFIX, HOST_LINK_PREFIX, READY_SYSCTL, make_local_mac
 from weave_cli.host.devices.arp import announce
-from weave_cli.host.devices.bindings import parse_alias, record_bindings
+from weave_cli.host.devices.bindings import list_bindings, parse_alias, record_bindings
 from weave_cli.host.devices.port_guard import HAIRPIN
 from weave_cli.host.devices.veth import create_endpoint_veth
 from weave_cli.host.netlink.endpoint_requests import PortOption, ensure_device_route, move_link, set_port
@@ -74,6 +74,22 @@ def derive_mac(container_id: str, address: int) -> str:
     """
     digest = hashlib.sha256(f"weave attach {container_id} {address}".encode()).digest()
     return make_local_mac(digest).hex(":")
+
+
+def find_guest_ports(container_id: str, owned: Collection[Cidr]) -> dict[str, str]:
+    """Find `ethwe` of a container whose PID is unknown, and return its MAC address by the name of its port.
+
+    owned: the addresses that the router has recorded for it. The derived MAC address needs no router.
+    """
+    addresses = {cidr.address for cidr in owned}
+    with kernel_errors("list network devices"):
+        bindings = list_bindings()
+    return {
+        binding.device: binding.mac
+        for binding in bindings
+        if binding.device.startswith(HOST_LINK_PREFIX)
+        if binding.address in addresses or binding.mac == derive_mac(container_id, binding.address)
+    }
 
 
 def remove_former_guests(container_id: str, cidrs: Sequence[Cidr]) -> None:

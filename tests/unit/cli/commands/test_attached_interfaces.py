@@ -5,12 +5,15 @@ from collections.abc import Sequence
 import pytest
 
 from tests.fakes.docker_engine import FakeEngine
-from weave_cli.base.errors import DockerError
+from tests.fakes.locks import locked
+from weave_cli.base.errors import DockerError, RouterError
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.commands import ps_actions
 from weave_cli.cli.commands.ps_actions import list_attached_interfaces
+from weave_cli.host.devices.guest import derive_mac
 from weave_cli.host.netlink.links import Interface
 from weave_cli.net.addresses import parse_cidr
+from weave_cli.router_api.sync import RouterClient
 
 _ETHWE = Interface(name="ethwe0", mac="7a:00:00:00:00:02", addresses=(parse_cidr("10.32.0.1/12"),))
 
@@ -75,3 +78,19 @@ def test_ps_of_the_host_needs_no_docker(engine: FakeEngine, monkeypatch: pytest.
     assert [
         interface.owner for interface in list_attached_interfaces(("weave:expose",), read_settings({}))
     ] == ["weave:expose"]
+
+
+@pytest.mark.parametrize("proof", ["router", "MAC address", None])
+def test_ps_lists_a_locked_container_of_weave_attach(engine: FakeEngine, mocker, proof: str | None) -> None:
+    container_id = engine.containers["a"].id
+    (cidr,) = _ETHWE.addresses
+    mac = derive_mac(container_id, cidr.address) if proof == "MAC address" else _ETHWE.mac
+    port = mocker.Mock(device="vethwepl1", mac=mac, address=cidr.address)
+    mocker.patch("weave_cli.host.devices.guest.list_bindings", return_value=[port])
+    mocker.patch.object(ps_actions, "read_peer_addresses", {"vethwepl1": [cidr]}.get)
+    owned = [{container_id: [cidr]}] if proof == "router" else RouterError("no router")
+    mocker.patch.object(RouterClient, "list_owned", side_effect=owned)
+    with locked(engine, "a"):
+        _, *interfaces = list_attached_interfaces((), read_settings({}))
+    expected = [(container_id[:12], mac, (cidr,), "a")] if proof else []
+    assert [interface[:4] for interface in interfaces] == expected
