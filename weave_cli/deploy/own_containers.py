@@ -168,7 +168,7 @@ def ensure_volume(client: Docker, name: str) -> str:
     """Create the volume if necessary, and return its path on the host."""
     with docker_errors(f"create volume {name}"):
         volume: dict[str, Any] = client.api.create_volume(name, labels={LABEL: __version__})
-    return str(volume["Mountpoint"])
+    return read_volume_path(volume)
 
 
 def remove_unused_volume(client: Docker, name: str) -> None:
@@ -185,7 +185,17 @@ def has_volume(client: Docker, name: str) -> bool:
 def find_volume(client: Docker, name: str) -> str | None:
     """Return the volume's path on the host; None if it does not exist."""
     volume = inspect_volume(client, name)
-    return None if volume is None else str(volume["Mountpoint"])
+    return None if volume is None else read_volume_path(volume)
+
+
+def read_volume_path(volume: Mapping[str, Any]) -> str:
+    """Return the directory that a volume is bound to, or else its mount point.
+
+    Docker mounts that directory only while a container uses the volume.
+    """
+    options = volume.get("Options") or {}
+    is_bound = not {"bind", "rbind"}.isdisjoint(options.get("o", "").split(","))
+    return str((is_bound and options.get("device")) or volume["Mountpoint"])
 
 
 def inspect_volume(client: Docker, name: str) -> dict[str, Any] | None:

@@ -155,6 +155,8 @@ def erase_volume(client: Docker, settings: Settings) -> None:
 
 def find_used_volume(client: Docker, settings: Settings) -> Path | None:
     """Return the state volume's directory, unless it is the user's and has no state of weave."""
+    if not own_containers.find_volume(client, settings.state_volume):  # an unmounted one may have no path
+        return None
     directory = _find_volume(client, settings)
     if directory and (volumes.is_ours(client, settings.state_volume) or volumes.has_signature(directory)):
         return directory

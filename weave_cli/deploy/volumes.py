@@ -7,15 +7,16 @@ decides. A launch uses such a volume in either case, so it can hold the user's f
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from weave_cli.base.host_files import on_host, real_host_path
 from weave_cli.base.names import LABEL, PLUGIN_STATE, WAIT_PROGRAM, WAIT_VOLUME
 from weave_cli.base.secret_files import MEMBERS_FILE, NETWORK_FILE
 from weave_cli.deploy.host_config import list_config_files
-from weave_cli.deploy.own_containers import inspect_volume
+from weave_cli.deploy.own_containers import inspect_volume, read_volume_path
 from weave_cli.engine.client import Docker
 from weave_cli.engine.managed_spec import SWARM_JOURNAL
 
@@ -41,21 +42,33 @@ _MAX_SEARCHED_BYTES: Final = 16 << 20
 def is_ours(client: Docker, name: str) -> bool:
     """Whether the volume exists, and may be removed with all its content."""
     volume = inspect_volume(client, name)
-    if volume is None:
+    if volume is None or _is_mounted_on_demand(volume):  # weave creates no such volume
         return False
     if LABEL in (volume.get("Labels") or {}):
         return True
     directory = on_host(real_host_path(volume["Mountpoint"]))
-    entries = set(_list_entries(directory)) if volume["Mountpoint"] else set()
+    entries = set(_list_entries(directory))
     if name == WAIT_VOLUME:
         return entries == {directory / WAIT_PROGRAM}
-    if not entries:  # Docker mounts some kinds of volumes only while they are in use
+    if not entries:
         return bool(list_config_files())
     return has_signature(directory) and entries.issubset(list_our_entries(directory))
 
 
 def is_foreign(client: Docker, name: str) -> bool:
     return inspect_volume(client, name) is not None and not is_ours(client, name)
+
+
+def is_unreachable(client: Docker, name: str) -> bool:
+    """Whether the volume's files can be reached only while a container uses it, as with NFS."""
+    volume = inspect_volume(client, name)
+    if volume is None or (volume.get("Options") or {}).get("type") == "tmpfs":  # it keeps no files
+        return False
+    return _is_mounted_on_demand(volume) and read_volume_path(volume) == volume["Mountpoint"]
+
+
+def _is_mounted_on_demand(volume: Mapping[str, Any]) -> bool:
+    return volume.get("Driver", "local") != "local" or "device" in (volume.get("Options") or {})
 
 
 def list_our_entries(directory: Path) -> list[Path]:

@@ -35,7 +35,7 @@ from weave_cli.engine import lookup, networks
 from weave_cli.engine.client import Docker
 from weave_cli.engine.docker_retry import DockerRetry
 from weave_cli.engine.facts import OurContainer, RunningContainer, read_row_name
-from weave_cli.host.devices.guest import read_guest
+from weave_cli.host.devices.guest import find_guest_ports, read_guest
 from weave_cli.host.system.discovery_directory import list_discovery_directory, remove_discovery_directory
 from weave_cli.lifecycle.foreign import report_left_alone
 from weave_cli.lifecycle.handover import ADVICE_FOR_COPIES, Handover, warn_about_stopped_router
@@ -168,6 +168,11 @@ def remove_data(session: Session) -> None:
         session.reporter.notice(
             f"The volume {volume} stays without weave's data, because a container uses it."
         )
+    elif list_config_files() and volumes.is_unreachable(session.client, volume):
+        session.reporter.notice(
+            f"WARNING: volume {volume} may still hold weave's data and secret, because Docker mounts it only"
+            " for containers. Delete them before the next launch."
+        )
     remove_config()
     remove_discovery_directory()
     remove_outdated_images(session.client)
@@ -271,11 +276,11 @@ def _check_running(router: OurContainer) -> None:
 
 def _warn_about_disconnected(client: Docker, reporter: Reporter) -> None:
     """Warn about containers that lose their connection to the bridge."""
-    names = sorted(
-        container.name for container in lookup.list_running(client) if _is_attached_manually(container)
-    )
+    inspected = lookup.inspect_rows(client, lookup.list_container_rows(client))
+    names = [container.name for container in inspected.running if _is_attached_manually(container)]
+    names += [read_row_name(row) for row in inspected.busy if find_guest_ports(row["Id"], ())]
     if names:
-        reporter.notice(f"Disconnected until 'weave attach': {', '.join(names)}.", NoticeCode.CUT_OFF)
+        reporter.notice(f"Disconnected until 'weave attach': {', '.join(sorted(names))}.", NoticeCode.CUT_OFF)
 
 
 def _is_attached_manually(container: RunningContainer) -> bool:

@@ -8,7 +8,9 @@ from tests.lab.matrix import on_engines
 from tests.lab.systemd import boot_with_systemd
 
 _IN_VOLUME = "docker run --rm --net=none -v weavedb:/data busybox"
+_BOUND = "/var/lib/own-data"
 _FILES = ("/etc/NetworkManager/conf.d/weave.conf", "/etc/tmpfiles.d/weave.conf")
+_CONFIG = "DOCKER_CONFIG=/tmp/docker"
 _NETWORKD_FILE = "/etc/systemd/network/00-weave.network"
 _UNIT = "/etc/systemd/system/weave-router.service"
 
@@ -16,6 +18,7 @@ _UNIT = "/etc/systemd/system/weave-router.service"
 def test_the_users_things_stay_and_our_secrets_do_not(spare_host):
     host = spare_host
     host.run("mkdir -p /run/systemd/netif /run/NetworkManager /etc/NetworkManager/conf.d /etc/tmpfiles.d")
+    host.run(f"mkdir {_BOUND} && docker volume create -o type=none -o o=bind -o device={_BOUND} weavedb")
     host.run(f"echo '# mine' | tee {' '.join(_FILES)} && {_IN_VOLUME} touch /data/notes")
     host.run("ip link add vethweb7 type veth peer name vethwlan7 && ip link add weavebr-own type bridge")
     host.run("ip link add weave up type bridge")
@@ -44,7 +47,11 @@ def test_the_users_things_stay_and_our_secrets_do_not(spare_host):
 
     planned = host.run("weave reset --force --dry-run").splitlines()
     assert not [line for line in planned if line.endswith(("remove volume weavedb", "device weave", *_FILES))]
-    output = host.run("weave reset --force 2>&1", timeout=LIMIT_S)
+    host.run("docker create --name base $(docker inspect -f '{{.Image}}' weave) true")
+    derived = host.run("docker commit base && docker rm base").split()[0]
+    host.run(f"{_CONFIG} docker context create proxy --docker host=unix:///run/weave/weave.sock")
+    output = host.run(f"{_CONFIG} DOCKER_CONTEXT=proxy weave reset --force 2>&1", timeout=LIMIT_S)
+    host.run(f"docker image rm --no-prune {derived}")  # fails if the reset has removed it
     for thing in ("volume weavedb", "bridge weave", *_FILES):
         assert f"{thing} stays" in output
     assert host.run(f"{_IN_VOLUME} ls -A /data") == "notes"

@@ -262,3 +262,34 @@ def test_repeated_command_completes_a_killed_one(machine, command, as_services):
             break
     assert len(results) > 5
     assert results == [results[-1]] * len(results)
+
+
+@pytest.mark.parametrize("files", [{}, {"notes": "mine"}])
+def test_reset_keeps_a_bound_volume_without_the_secret(machine, files):
+    add_volume(machine, {})
+    machine.engine.volume_details["weavedb"] = {"Options": {"type": "none", "o": "rw,bind", "device": "/srv"}}
+    on_host("/srv").mkdir()
+    machine.launch()
+    for name, text in (files | _SECRETS).items():
+        on_host(f"/srv/{name}").write_text(text)
+    reset(machine)
+    assert machine.engine.volumes == {"weavedb"}
+    assert {path.name: path.read_text() for path in on_host("/srv").iterdir()} == files
+    assert "The volume weavedb stays" in machine.notices and "secret" not in machine.notices
+
+
+@pytest.mark.parametrize(
+    ("details", "warns"),
+    [
+        ({"Options": {"type": "nfs", "o": "addr=192.0.2.1", "device": ":/srv"}}, True),
+        ({"Driver": "other"}, True),
+        ({"Options": {"type": "tmpfs", "device": "tmpfs"}}, False),
+    ],
+)
+def test_reset_keeps_a_volume_whose_files_it_cannot_see(machine, details, warns):
+    add_volume(machine, {})
+    machine.engine.volume_details["weavedb"] = details
+    machine.launch()
+    reset(machine)
+    assert machine.engine.volumes == {"weavedb"}
+    assert ("may still hold weave's data and secret" in machine.notices) == warns
