@@ -81,10 +81,11 @@ def join_bridges(host_name: str, guest_name: str, other: str) -> bool:
             hint="'ip link show type bridge' lists them.",
             code=Code.BRIDGE_MISSING,
         )
-    if find_link(host_name) is not None:
+    masters = [link and link.master for link in map(find_link, (host_name, guest_name))]
+    if masters == [_read_bridge(BRIDGE)[0], other_bridge.index]:
         return False
     try:
-        create_endpoint_veth(host_name, guest_name)
+        create_endpoint_veth(host_name, guest_name)  # replaces a pair that has outlived one of its bridges
         host = get_link(host_name)
         guest = get_link(guest_name)
         mtu = max(guest.mtu, other_bridge.mtu)
