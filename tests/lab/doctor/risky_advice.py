@@ -49,7 +49,7 @@ ROWS = (
     Row(
         """router_api/report/advice.py remove 4, checks/daemons.py remove, checks/host.py remove,
         checks/subnets.py remove, lifecycle/checks/host.py remove, lifecycle/checks/daemons.py remove,
-        lifecycle/operations/swarm_plugin.py remove""",
+        lifecycle/operations/swarm_plugin.py remove, lifecycle/operations/default_network.py remove""",
         steps.try_removals,
     ),
     Row(

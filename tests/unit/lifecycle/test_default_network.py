@@ -1,10 +1,15 @@
-"""A launch that recreates the default network reports the containers that it cannot reconnect."""
+"""A launch that recreates the default network reports the containers that it cannot reconnect.
+
+It never recreates a network of the user.
+"""
 
 import pytest
 
 from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.locks import locked
 from tests.fakes.reporter import FakeReporter
+from weave_cli.base.settings import read_settings
+from weave_cli.deploy.host_config import HostConfig
 from weave_cli.lifecycle.operations import default_network
 
 
@@ -31,3 +36,30 @@ def test_an_interrupted_wait_names_the_locked_container(mocker):
         default_network._reconnect_all(engine.client, "name-of-removed", reporter)
     (warning,) = reporter.notices
     assert "container copied" in warning and warning.endswith("weave relaunch --recreate plugin")
+
+
+@pytest.mark.parametrize(
+    ("values", "subnet"),
+    [
+        ({"--ipalloc-default-subnet": "10.40.0.0/16"}, "10.40.0.0/16"),
+        ({"--ipv6-subnet": "fd00:1::/64"}, "fd00:1::/64"),
+        ({"--ipalloc-default-subnet": "10.33.0.0/16"}, None),
+        ({}, None),
+    ],
+)
+def test_a_subnet_that_the_users_network_does_not_get_is_reported(mocker, values, subnet):
+    for name in ("RouterClient", "warn_about_ipv6_filter", "ensure_gateway_ipv6", "ensure_gateway_settings"):
+        mocker.patch.object(default_network, name)
+    engine = FakeEngine()
+    engine.add_network_row("weave", "weavemesh")
+    engine.network_rows[-1]["IPAM"] = {"Config": [{"Subnet": "10.33.0.0/16"}]}
+    config = HostConfig().with_values("router", values)
+    reporter = FakeReporter()
+    default_network.update_network(
+        mocker.Mock(client=engine.client, reporter=reporter, config=config, settings=read_settings({}))
+    )
+    assert len(reporter.notices) == bool(subnet)
+    for notice in reporter.notices:
+        assert f"does not get the subnet {subnet}" in notice
+        assert notice.endswith("docker network rm weave && weave relaunch")
+    assert len(engine.network_rows) == 1

@@ -10,8 +10,10 @@ from weave_cli.base.busy_containers import collect_busy
 from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError
+from weave_cli.base.escaping import quote_word
 from weave_cli.base.names import MESH_DRIVER, MULTICAST_OPTION
 from weave_cli.base.reporter import Reporter
+from weave_cli.deploy import flags
 from weave_cli.deploy.host_state import NetworkSpec, describe_network
 from weave_cli.deploy.observation import read_default_networks
 from weave_cli.engine import networks
@@ -48,10 +50,27 @@ def update_network(session: LaunchSession) -> None:
             reporter.notice(f"Network {name} was recreated with the {subnet}.")
         elif not networks.list_named(client, name):
             _create(client, name, wanted, reporter)
+        elif name not in existing:
+            _warn_about_users_network(session, wanted)
         if wanted.subnet6:
             warn_about_ipv6_filter(reporter)
     ensure_gateway_ipv6(client, reporter)
     ensure_gateway_settings(client, reporter)
+
+
+def _warn_about_users_network(session: LaunchSession, wanted: NetworkSpec) -> None:
+    """Warn about the options that do not apply, because weave never recreates a network of the user."""
+    name = session.config.network_name
+    subnet = session.config.get("router", flags.IPALLOC_DEFAULT_SUBNET) and wanted.subnet
+    for network in networks.list_named(session.client, name):
+        for option, actual in ((subnet, network.subnet), (wanted.subnet6, network.subnet6)):
+            if option and option != actual:
+                session.reporter.notice(
+                    f"WARNING: network {name} does not get the subnet {option}, because weave did not"
+                    " create it.\nTo change it, disconnect its containers and run:"
+                    f" docker network rm {quote_word(name)} && weave relaunch",
+                    NoticeCode.NETWORK_KEPT,
+                )
 
 
 def _create(client: Docker, name: str, spec: NetworkSpec, reporter: Reporter) -> None:
