@@ -265,8 +265,9 @@ def test_another_bridge_is_joined_once_and_not_translated(host: Host) -> None:
     assert ensure(host).rules_changed
     assert link(host, "weave-vxlan")["mtu"] == 1500, "the MTU of the other bridge"
     assert "-A WEAVE -o weave -j ACCEPT" in call_in(host.namespace, lambda: list_rules(DEFAULT, NAT))
-    for change in ("del docker0; ip link add docker0 type bridge", "set vethwebldocker0 nomaster"):
-        host.run(f"ip link {change}")
+    for changes in (["del docker0", "add docker0 type bridge"], ["set vethwebldocker0 nomaster"]):
+        for change in changes:
+            host.run(f"ip link {change}")
         assert call_in(host.namespace, lambda: join_bridges(*names))
         assert [link(host, name)["master"] for name in names[:2]] == ["weave", "docker0"]
     with pytest.raises(HostError, match="bridge nowhere not found"):
