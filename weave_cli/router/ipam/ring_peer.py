@@ -5,12 +5,12 @@ peer owns which addresses. Each peer sends its whole copy, and merges those that
 ring, the same state message carries the election that first divides the range (docs/protocol/addresses.md).
 
     state     when                                               action                         next state
-    no ring   a request, an observer or founding.py needs one    propose, and again on a timer
+    no ring   a request, an observer or founding.py needs one    propose; repeat with backoff
               a proposal arrives                                 vote
-              a quorum has agreed, or seeds are given            divide the range               has ring
+              our proposal has a quorum, or seeds are given      divide the range               has ring
               a ring arrives                                     adopt it                       has ring
     has ring  a ring arrives                                     merge it, retry requests
-              a peer without a ring sends its state              reply with ours
+              a peer without a ring asks or proposes             reply with ours
               a peer asks for space                              grant or deny, send our ring
 
 Three parts have a say: `lease` (leases.py) while this host is ephemeral, `merging` (merging.py) when the ring
@@ -99,11 +99,11 @@ class RingPeer(Gossiper):
         self._rng = rng
         self._has_left = False
         self._has_handed_over = False
-        #: Such a host must not vote on the first division of the range: see founding.py.
+        #: founding.py then starts no election. The host still votes on the proposals of others.
         self.has_lost_data = False
         self.silent: frozenset[PeerName] = frozenset()
         """The peers that are in the mesh, but do not respond."""
-        #: After a loss of data, addresses that seem free may be claimed by their containers until then.
+        #: After a loss of data, no reserves are granted until then: containers may still claim addresses.
         self._recovery_ends_at = float("-inf")
         #: The last state sent and its encoding, cached because a broadcast encodes once per neighbour.
         self._encoded: tuple[State, bytes] | None = None
@@ -142,7 +142,7 @@ class RingPeer(Gossiper):
         return self.lease.refusal()
 
     def wait_for_peer(self, deadline: float) -> None:
-        """Neither divide the range nor allocate before a peer has sent its state, or until the deadline.
+        """Neither start an election nor allocate before a peer has sent its state, or until the deadline.
 
         For a router that lost data: other peers may own addresses that it considers its own.
         """
@@ -260,7 +260,7 @@ class RingPeer(Gossiper):
             self._operations.retry(now)
 
     def _merge_into_pool(self, ring: Ring, now: float) -> RingChange:
-        """The pool rejects a ring that takes our addresses, and records the takeover, which blocks us."""
+        """The pool rejects a ring that takes addresses in use. That blocks us until a rejoin or a release."""
         was_allocating = self.blocked_reason() is None
         try:
             return self.pool.merge(ring)

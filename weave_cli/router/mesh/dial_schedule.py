@@ -2,7 +2,7 @@
 
 No I/O. connection_maker.py passes a `DialPlan` to `due`, and the node reports the result of each attempt.
 Failures back off, and only a few addresses are dialled at a time (dial_pace.py). An address is redundant
-while its peer is connected through another one: dialling it would create a duplicate connection.
+while its peer is connected through another one, and responds: dialling it would create a second connection.
 
     state        when                                               next state
     (unknown)    the plan wants it                                  WAITING
@@ -30,11 +30,12 @@ from weave_cli.base.host_port import split_host_port
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.dial_pace import DialPace
 
+#: Each wait is 0.5 to 1.5 times the interval, also at the maxima below.
 FIRST_INTERVAL_S: Final = 2.0
 #: Go routers wait up to six minutes, which is too long for a host that has just come back.
 MAX_INTERVAL_S: Final = 60.0
 INTERVAL_GROWTH: Final = 1.5
-#: Maximum interval after a password failure, since an operator is probably changing the password.
+#: Maximum interval from the second password failure on, since an operator is probably changing the password.
 MAX_PASSWORD_INTERVAL_S: Final = 10.0
 #: Maximum interval while two meshes merge, since each step of that needs another attempt.
 MAX_MERGE_INTERVAL_S: Final = 10.0
@@ -156,7 +157,7 @@ class _Target:
     round_trip_s: float | None = None
     #: The peer last seen at the address.
     remote: PeerName | None = None
-    #: Its last connection never carried frames, so it must not replace one that does.
+    #: Its last connection was stable but never carried frames, so it must not replace one that does.
     is_unusable: bool = False
     #: Dialled although its peer is connected, in order to replace that connection.
     is_replacement: bool = False
@@ -220,7 +221,7 @@ class Targets:
                 target.next_try = max(target.next_try, now + DEFERRAL_S + self.pace.pause_s)
 
     def _list_tries(self) -> dict[_Target, float]:
-        """When each waiting target may be dialled. A fallback has no time of its own."""
+        """When each waiting target may be dialled. A fallback follows its active IPv4 address."""
         paused_until = max(self._plan.paused_until, self.pace.paused_until)
         tries = {
             target: max(target.next_try, 0 if target.address in self._plan.direct else paused_until)
@@ -281,7 +282,7 @@ class Targets:
             target.round_trip_s = round_trip_s
 
     def try_now(self, addresses: Iterable[str], now: float) -> None:
-        """Retry these addresses immediately at the user's request, even if they were given up."""
+        """Retry these addresses now, even if given up: the user asked, or another peer is expected there."""
         for address in addresses:
             target = self._targets.get(address)
             if target is not None and target.is_idle:
@@ -296,10 +297,9 @@ class Targets:
             target.next_try = now
 
     def give_up(self, address: str, remote: PeerName | None, failure: Failure) -> None:
-        """Stop dialling an address until the user asks for it again.
+        """Stop dialling an address until `try_now`, or until it is forgotten.
 
-        `remote` is our own name if the address leads to this router, or None if it leads to another router
-        with our name.
+        `remote` is our own name if the address leads to this router, and otherwise None.
         """
         if target := self._targets.get(address):
             target.given_up = True
@@ -320,7 +320,7 @@ class Targets:
         return None if target is None else target.remote
 
     def failed(self, address: str, failure: Failure, now: float) -> None:
-        """Record a failed attempt and back off, unless it was made beside a connection that is still open."""
+        """Record a failed attempt and back off, unless the address is connected, as during a redial."""
         if (target := self._targets.get(address)) and target.state is not _State.CONNECTED:
             if target.error is not None:
                 target.round_trip_s = None  # a host that accepts and hangs must not extend pauses forever

@@ -8,14 +8,16 @@ overlay takes over, and slow heartbeats continue, so that the path is used again
     NEW         `start` is called                                     STARTING
     STARTING    both directions are proven                            WORKING      Established
                 ESTABLISH_TIMEOUT_S has passed                        HELD         Held
-    WORKING     a direction is silent, or path_check.py finds loss    HELD         Held
+    WORKING     a direction is silent, or either end's check fails    HELD         Held
     HELD        both directions are proven again                      PROBATION
-    PROBATION   a proof arrives, but shows a gap                      HELD
+    PROBATION   a proof arrives, but the other one is overdue         HELD
                 both directions have worked for PROBATION_S           WORKING      Established
 
+PROBATION has no timeout: a silent path stays in it. The checks are in a subclass, in path_check.py.
+
 On a working path, heartbeats of the overlay's MTU detect a black hole (path_mtu.py). While either direction
-has one, the path stays WORKING, but both ends report BlackHole instead of Established and stop using it.
-Otherwise the frames of one end would teach the other's kernel to reply over it.
+has one, the path stays WORKING, but both ends report BlackHole, and use it only if no other overlay works.
+If one end went on using it, its frames would teach the other's kernel to reply over it.
 
 Each end announces its preferred interval (overlay/heartbeat_pace.py), and both use the shorter one.
 """
@@ -67,7 +69,7 @@ RETRY_INTERVAL_S: Final = 0.5
 ESTABLISH_TIMEOUT_S: Final = 5.0
 #: Intervals vary by this fraction, so that hundreds of connections do not send at once.
 _JITTER: Final = 0.1
-#: How long to wait for an overdue heartbeat or acknowledgement; at least a quarter of the interval is used.
+#: How long to wait for an overdue heartbeat or acknowledgement, or a quarter of the interval if longer.
 GRACE_S: Final = 2.5
 #: A timer that fires this late means that the router was stalled: replies may be queued but unread.
 _LATE_S: Final = 1.5
@@ -132,6 +134,7 @@ class VxlanConnection:
         self._first_intervals = Backoff(FIRST_INTERVAL_S, MAX_FIRST_INTERVAL_S)
         #: Intervals for a working path: our preferred one, our announced one, and the neighbour's.
         self._wanted_s = self._ours_s = self._theirs_s = MIN_INTERVAL_S
+        #: Postpones the deadline after a shorter interval, and after a stall, once for each acknowledgement.
         self._not_held_before = 0.0
         self._was_stalled = False
         self._next_heartbeat = float("inf")
@@ -252,7 +255,7 @@ class VxlanConnection:
 
     def send_heartbeat_early(self, now: float) -> bool:
         """Send the next heartbeat now if it is due soon, to save a wake-up. Returns whether it was sent."""
-        # Half of the shortest interval. With more, two paths could alternate without ever falling into step.
+        # Half of the interval at its lowest jitter. With more, two paths could alternate forever.
         min_age_s = self._interval_s * (1 - _JITTER) / 2
         if not self.is_working or now - self._sent_at < min_age_s:
             return False
@@ -388,7 +391,7 @@ class VxlanConnection:
         self._next_heartbeat = now + self._add_jitter(HELD_INTERVAL_S)
 
     def _worked_recently(self, now: float) -> bool:
-        """Whether a held path worked recently in both directions, given its slow heartbeats."""
+        """Whether both proofs are recent enough to begin probation, or to continue it."""
         if self._state is _State.HELD:
             return self._proven_at > self._unused_since and now - self._proven_at < 1.5 * HELD_INTERVAL_S
         # The neighbour may have left its probation before us, and be back at the usual interval.
