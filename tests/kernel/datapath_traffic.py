@@ -17,15 +17,21 @@ ETHERTYPE = b"\x90\x00"
 
 
 def exchange(one: str, other: str, address: str, *, sizes: tuple[int, ...] = (100, 1300, 5000)) -> None:
-    """Send datagrams of these sizes and check their echoes. The kernel verifies the checksums."""
+    """Send datagrams of these sizes and check their echoes. The kernel verifies the checksums.
+
+    Datagrams may be lost while the overlay changes, but only until the first one has been echoed.
+    """
+    attempts = 5
     with udp_socket(one) as sender, udp_socket(other, port=5000) as receiver:
         for size in sizes:
             raw = os.urandom(size)
             echo = b""
-            for _ in range(5):  # the first ones may be lost while the overlay changes
-                sender.settimeout(2)
+            for _ in range(attempts):
+                # Without another attempt, a loaded machine must not turn a delay into a loss.
+                timeout_s = 10 / attempts
+                sender.settimeout(timeout_s)
                 sender.sendto(raw, (address, 5000))
-                receiver.settimeout(2)
+                receiver.settimeout(timeout_s)
                 try:
                     data, source = receiver.recvfrom(65_536)
                     receiver.sendto(data, source)
@@ -34,6 +40,7 @@ def exchange(one: str, other: str, address: str, *, sizes: tuple[int, ...] = (10
                 except TimeoutError:
                     continue
             assert echo == raw, f"{size} bytes"
+            attempts = 1
 
 
 class Stream:
