@@ -151,7 +151,9 @@ def _create(name: str, request: NetworkRequest) -> None:
         with uninterruptible(FINISHED):  # other hosts may create it immediately
             reason = call_router(lambda api: api.send(network_calls.create_network(name, request)), settings)
             _wait_for_docker(docker, name, exists=True)
-        created = next(net for net in _read_networks() if net.name == name)
+        created = next((net for net in _read_networks() if net.name == name), None)
+        if created is None:
+            raise RouterError(f"network {name} was created, but another host has removed it")
         progress.progress("waiting for the other hosts")
         wait_for_hosts(name)
     if created.definition.ip_ranges:

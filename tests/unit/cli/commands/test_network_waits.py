@@ -45,6 +45,13 @@ def test_a_change_waits_for_a_slow_host(read_hosts, capsys, action):
     assert read_hosts.call_count == 3 and "has not applied" not in capsys.readouterr().err
 
 
+def test_create_reports_that_another_host_has_removed_the_new_network(api, read_hosts, capsys):
+    api.answers["GET /network"] = (200, "[]")
+    assert root.run(["network", "create", "shop"]) == 1
+    error = capsys.readouterr().err
+    assert "another host has removed it" in error and "bug in weave" not in error
+
+
 def test_hosts_that_ignore_the_ip_range_are_named(read_hosts, monkeypatch, capsys):
     report = {
         "Version": "0.9.0",
