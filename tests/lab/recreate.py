@@ -3,6 +3,7 @@
 import sys
 
 import docker
+from docker.errors import DockerException
 
 #: Followed by the container's name. The directory's modules must not shadow those of the standard library.
 RECREATE = f"{sys.executable} -P {__file__}"
@@ -36,4 +37,7 @@ def recreate(name: str) -> None:
 
 
 if __name__ == "__main__":
-    recreate(sys.argv[1])
+    try:
+        recreate(sys.argv[1])
+    except (DockerException, OSError) as error:  # the random steps take any traceback for a bug
+        sys.exit(str(error))

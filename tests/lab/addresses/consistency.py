@@ -58,6 +58,8 @@ class Container:
     """Former addresses that it may have lost: its replacement has used them, or its host was removed."""
     network_count: int = 0
     """All Docker networks, including those of other drivers."""
+    settings: frozenset[str] = frozenset()
+    """All its Docker networks, with the aliases and the fixed address on each, in words."""
     endpoints: tuple[Endpoint, ...] = ()
     interfaces: tuple[Interface, ...] = ()
     """The weave interfaces, according to the kernel."""
@@ -139,6 +141,8 @@ class Fault:
 
 #: Rules that may be violated temporarily, until reconciliation has run.
 EVENTUAL: Final = frozenset({"leftover address", "leftover device", "leftover name", "missing name", "ring"})
+#: Rules that no host may violate even for a moment. Only an observation that mixes two moments shows that.
+IMMEDIATE: Final = frozenset({"shared IP address", "shared MAC address"})
 
 
 def list_maybe_kept(container: Container, containers: Collection[Container]) -> frozenset[str]:

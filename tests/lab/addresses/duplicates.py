@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import json
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from itertools import combinations
 from typing import Final, NamedTuple
 
 from tests.lab.addresses.consistency import Endpoint, Host
+from tests.lab.addresses.crashes import attempt
 from tests.lab.addresses.random_steps import Step
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
@@ -75,10 +76,14 @@ class DuplicateJudge:
                 for endpoint in container.endpoints:
                     if endpoint.address in container.addresses and endpoint.id in self._users:
                         users[endpoint.address].append(self._users[endpoint.id])
+        # A further holder, such as an exposed host, has no such excuse.
+        holders = Counter(address for host in hosts for each in host.containers for address in each.addresses)
+        holders.update(address for host in hosts for address in host.exposed)
         return [
             Duplicate(address, tuple(user.host for user in group), tuple(user.container for user in group))
             for address, group in users.items()
-            if len(group) > 1 and all(self._is_unavoidable(address, *pair) for pair in combinations(group, 2))
+            if 1 < len(group) == holders[address]
+            and all(self._is_unavoidable(address, *pair) for pair in combinations(group, 2))
         ]
 
     def _is_unavoidable(self, address: str, first: _User, second: _User) -> bool:
@@ -87,7 +92,7 @@ class DuplicateJudge:
 
 
 def _shows(host: LabHost, address: str) -> bool:
-    return address in host.sh("weave status").stdout.replace(",", " ").replace(":", " ").split()
+    return address in attempt(host, "weave status").stdout.replace(",", " ").replace(":", " ").split()
 
 
 def describe_reports(address: str, hosts: Iterable[LabHost]) -> str:
@@ -103,12 +108,12 @@ def resolve_duplicate(duplicate: Duplicate, hosts: Iterable[LabHost]) -> None:
     fixes = [(host, _find_fix(host, duplicate.address)) for host in involved]
     assert any(fix.startswith("#") for _, fix in fixes), f"no container may keep {duplicate.address}: {fixes}"
     for host, fix in fixes:
-        host.sh(fix, timeout=_REPORT_S)
+        attempt(host, fix, timeout=_REPORT_S)
 
 
 def _find_fix(host: LabHost, address: str) -> str:
     """Doctor's fix, which is a comment on the host whose container keeps the address."""
-    findings = json.loads(host.sh("weave doctor -o json", timeout=120).stdout)["data"]["findings"]
+    findings = json.loads(attempt(host, "weave doctor -o json", timeout=120).stdout)["data"]["findings"]
     fixes = [
         row["mend"] for row in findings if row["verdict"] == "failure" and address in row["seen"].split()
     ]

@@ -11,11 +11,10 @@ from collections.abc import Sequence
 from typing import Final
 
 from tests.lab.addresses.consistency import Host
-from tests.lab.addresses.random_steps import Round
+from tests.lab.addresses.random_steps import Part, Round
 
 #: The two minutes are two reconciliations, which take only 24 s in the random steps.
 _NOTICED_AFTER_S: Final = 40.0
-_STOPS_PLUGIN: Final = re.compile(r"-engine|reboot|copy|relaunch|lose-volume|expire-|weave stop|weaveplugin")
 _REFUSAL: Final = re.compile(r"network (\S+) has containers on (.+)")
 
 
@@ -26,7 +25,7 @@ class MissedStops:
 
     def note_round(self, steps: Round, before: Sequence[Host], after: Sequence[Host], now: float) -> None:
         for step in steps:
-            if step.is_disruption and _STOPS_PLUGIN.search(step.command):
+            if Part.PLUGIN in step.stops:
                 host = before[step.host - 1]
                 runs = (other for other in steps if other.host == step.host and "docker run" in other.command)
                 for network in _list_used_networks(host) | {run.network for run in runs}:

@@ -10,7 +10,9 @@ import http.client
 import json
 import os
 import socket
-from collections.abc import Callable, Collection, Mapping, Sequence
+import struct
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import closing
 from typing import Any, Final, TypeVar
 
 from tests.lab.addresses.consistency import (
@@ -40,6 +42,8 @@ _DRIVERS: Final = frozenset({"weavemesh", "weave"})
 _TIMEOUT_S: Final = 5.0
 #: Docker's start time of a container that has not run.
 _NEVER: Final = "0001-01-01T00:00:00Z"
+#: Precedes each part of a log: the stream and the length.
+_LOG_HEADER: Final = struct.Struct("!B3xI")
 
 
 class ObservationError(Exception):
@@ -57,12 +61,15 @@ class _UnixConnection(http.client.HTTPConnection):
         self.sock.connect(self._path)
 
     def read(self, path: str) -> Any:
+        return json.loads(self.read_bytes(path))
+
+    def read_bytes(self, path: str) -> bytes:
         self.request("GET", path, headers={"Accept": "application/json"})
         response = self.getresponse()
         text = response.read()
         if response.status != 200:
             raise ObservationError(f"GET {path}: {response.status} {text.decode()}")
-        return json.loads(text)
+        return text
 
 
 def _list_endpoints(docker: _UnixConnection, networks: Collection[str]) -> set[str]:
@@ -71,6 +78,25 @@ def _list_endpoints(docker: _UnixConnection, networks: Collection[str]) -> set[s
         for name in networks
         for entry in docker.read(f"/networks/{name}")["Containers"].values()
     }
+
+
+def _split_log(data: bytes) -> Iterator[bytes]:
+    position = 0
+    while position < len(data):
+        _, length = _LOG_HEADER.unpack_from(data, position)
+        position += _LOG_HEADER.size + length
+        yield data[position - length : position]
+
+
+def _describe_settings(container_id: str, networks: Mapping[str, Any]) -> Iterator[str]:
+    for name, entry in networks.items():
+        yield f"network {name}"
+        # Before Docker 26, the short ID is among the aliases.
+        yield from (
+            f"alias {alias} on {name}" for alias in entry["Aliases"] or () if alias != container_id[:12]
+        )
+        if address := (entry["IPAMConfig"] or {}).get("IPv4Address"):
+            yield f"--ip {address} on {name}"
 
 
 class Observer:
@@ -93,6 +119,15 @@ class Observer:
             return self._observe()
         except (OSError, http.client.HTTPException, HostError) as error:
             raise ObservationError(f"{self._host.name}: {error!r}") from error
+
+    def read_logs(self) -> dict[str, str]:
+        """The daemons' logs by container name. The host must have settled."""
+        with closing(_UnixConnection(str(self._host.outside("/run/docker.sock")))) as docker:
+            logs = {
+                name[1:]: docker.read_bytes(f"/containers{name}/logs?stdout=1&stderr=1")
+                for name in _OWN_CONTAINERS
+            }
+        return {name: b"".join(_split_log(data)).decode(errors="replace") for name, data in logs.items()}
 
     def forget_taken(self, users: Mapping[str, str]) -> None:
         """A stopped container has lost its address if another one uses it; users: containers by address."""
@@ -221,6 +256,7 @@ class Observer:
             ran_unobserved=not pid and state["StartedAt"] not in self._starts,
             maybe_kept=self._maybe_kept.get(container_id, frozenset()),
             network_count=len(known),
+            settings=frozenset(_describe_settings(container_id, known)),
             endpoints=tuple(
                 Endpoint(
                     id=entry["EndpointID"],

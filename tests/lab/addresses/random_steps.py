@@ -14,13 +14,13 @@ from __future__ import annotations
 
 import random
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from enum import Enum, auto
 from ipaddress import IPv4Network
 from typing import Final
 
-from tests.lab.addresses.consistency import PROXIED, Container, Host, find_faults
-from tests.placements import Placement
+from tests.lab.addresses.consistency import PROXIED, Container, Host
 
 #: Network `weave` is small, so freed addresses are soon reused and hosts request space from each other.
 DEFAULT_SUBNET: Final = "10.32.0.0/26"
@@ -86,6 +86,8 @@ _STALL_S: Final = (2.0, 5.0)
 _LOCK_S: Final = (3, 10)
 #: The end of a stall would also end the partitions of these actions.
 _PARTITIONS: Final = frozenset({"isolate", "separate", "expire-cut"})
+#: No other step shares their round. After a prune, the reboot alone must account for all changes.
+_ALONE: Final = frozenset({"separate", "prune-reboot", "stop-prune-reboot"})
 
 _LINE: Final = re.compile(r"(& )?host(\d+)([$!]) (.+)")
 #: A letter and the host's number.
@@ -93,6 +95,28 @@ _NAME: Final = re.compile(r"\b[a-ex-z]\d+\b")
 _NETWORK: Final = re.compile(rf"\b({'|'.join(_CHANGING_NETWORKS)})\b")
 _SUBNET: Final = re.compile(r"--subnet (\S+)")
 _ADDRESS: Final = re.compile(r"--ip (\S+)")
+
+
+class Part(Enum):
+    """What a disruption can stop on its host."""
+
+    PROXY = auto()
+    PLUGIN = auto()
+    ROUTER = auto()
+    ENGINE = auto()
+    POWER = auto()
+
+
+_DAEMONS: Final = frozenset({Part.PROXY, Part.PLUGIN, Part.ROUTER})
+#: By a pattern for the whole command.
+_STOPS: Final[Mapping[str, frozenset[Part]]] = {
+    r"kill .* weaveproxy\)": frozenset({Part.PROXY}),
+    r"kill .* weaveplugin\)": frozenset({Part.PLUGIN}),
+    r"kill .* weave\)|separate": frozenset({Part.ROUTER}),
+    r"relaunch|lose-volume|expire-cut|weave stop.*": _DAEMONS,
+    r"(kill|restart)-engine": _DAEMONS | {Part.ENGINE},
+    r"(stop-)?(prune-)?reboot|copy|expire-off": frozenset(Part),
+}
 
 
 class StepSyntaxError(ValueError):
@@ -113,6 +137,16 @@ class Step:
     @property
     def is_disruption(self) -> bool:
         return self.is_action or self.command.startswith(("kill", "weave stop"))
+
+    @property
+    def stops(self) -> frozenset[Part]:
+        matches = (parts for pattern, parts in _STOPS.items() if re.fullmatch(pattern, self.command))
+        return next(matches, frozenset())
+
+    @property
+    def kills_plugin(self) -> bool:
+        """Whether the plugin, or Docker's connection to it, may end in the middle of a call."""
+        return self.stops == {Part.PLUGIN} or Part.ENGINE in self.stops
 
     @property
     def is_stall(self) -> bool:
@@ -143,12 +177,23 @@ class Step:
         return match[0] if match else ""
 
     @property
+    def networks(self) -> set[str]:
+        """Unlike `network`, this includes one that it creates under another name."""
+        return set(_NETWORK.findall(self.command))
+
+    @property
+    def subnet(self) -> str:
+        """From --subnet; empty without."""
+        match = _SUBNET.search(self.command)
+        return match[1] if match else ""
+
+    @property
     def created_network(self) -> str:
         return self.command.split()[-1] if "weave network create" in self.command else ""
 
     @property
-    def removes_network(self) -> bool:
-        return "weave network rm" in self.command
+    def removed_network(self) -> str:
+        return self.network if "weave network rm" in self.command else ""
 
 
 Round = tuple[Step, ...]
@@ -370,7 +415,7 @@ class Kind:
 
 
 EVERYDAY: Final[Sequence[Kind]] = (
-    Kind(8, _run("--net weave ")),
+    Kind(8, _run("--net weave --network-alias app ")),
     Kind(6, _run_fixed),
     Kind(2, _run("")),
     Kind(4, _run(f"--label {PROXIED} ", "docker -H unix:///run/weave/weave.sock")),
@@ -391,9 +436,9 @@ EVERYDAY: Final[Sequence[Kind]] = (
     Kind(1, _on_container("docker kill", _is_running)),
     # 137: the container ended before the command in it did.
     Kind(1, _on_container("docker exec", _is_running, " kill -TERM 1 || [ $? = 137 ]")),
-    Kind(2, _run(f"--net {ISOLATED_NETWORK} ")),
+    Kind(2, _run(f"--net {ISOLATED_NETWORK} --network-alias cart ")),
     Kind(2, _on_container("docker network disconnect weave", _can_leave("weave"))),
-    Kind(3, _on_container("docker network connect weave", _can_join("weave"))),
+    Kind(3, _on_container("docker network connect --alias api weave", _can_join("weave"))),
     Kind(1, _on_container(f"docker network disconnect {ISOLATED_NETWORK}", _can_leave(ISOLATED_NETWORK))),
     Kind(2, _on_container(f"docker network connect {ISOLATED_NETWORK}", _can_join(ISOLATED_NETWORK))),
     Kind(2, _connect_fixed),
@@ -428,6 +473,8 @@ DISRUPTIONS: Final[Sequence[Kind]] = (
     Kind(2, _always("kill-engine"), is_action=True),
     Kind(1, _always("restart-engine"), is_action=True),
     Kind(1, _always("reboot"), is_action=True),
+    Kind(1, _always("prune-reboot"), is_action=True),
+    Kind(1, _always("stop-prune-reboot"), is_action=True),
     Kind(0.5, _always("copy"), is_action=True),
     Kind(1, _always("relaunch"), is_action=True),
     Kind(1, _always("lose-volume"), is_action=True),
@@ -465,6 +512,7 @@ class Chooser:
                 self._isolated = steps[0].host
             if steps[0].command == "separate":
                 self._separated_steps = _SEPARATED_STEPS
+            if steps[0].command in _ALONE:
                 return tuple(steps)
         wanted = len(steps) + rng.choice(_AT_ONCE)
         while len(steps) < wanted:
@@ -518,66 +566,3 @@ class Chooser:
             if command := kind.make(context):
                 return [Step(number, command, kind.is_action)]
         return []
-
-
-def is_failure_expected(step: Step, before: Sequence[Host], after: Sequence[Host]) -> bool:
-    """Whether a command was allowed to fail, because the address that it requested is in use."""
-    containers = [container for host in (*before, *after) for container in host.containers]
-    wanted = {step.address} - {""}
-    for other in containers:
-        if other.name == step.container:
-            wanted |= other.wanted
-    others = [container for container in containers if container.name != step.container]
-    held = {
-        address for container in others for address in container.addresses | container.wanted | container.kept
-    }
-    held |= {address for container in others for address in container.maybe_kept}
-    held |= {address for host in (*before, *after) for address in host.exposed}
-    # A restart removes the interface of `weave attach`, but the router keeps its address for the container.
-    ids = {container.id for container in others if container.is_running}
-    held |= {address for host in before for owner in ids for address in host.owned.get(owner, ())}
-    # A crash can leave an address allocated for a while. The rule "leftover address" limits that time.
-    held |= {fault.about for fault in find_faults(before) if fault.rule == "leftover address"}
-    held |= {address for host in before for address in host.unexplained}
-    # The block of a changing network may lie in the default subnet.
-    placements = {placement for host in (*before, *after) for placement in host.networks.values()}
-    return bool(_add_counterparts(wanted, placements) & _add_counterparts(held, placements))
-
-
-def _add_counterparts(addresses: set[str], placements: Iterable[Placement]) -> set[str]:
-    return addresses | {
-        placement.find_counterpart(address)
-        for placement in placements
-        for address in addresses
-        if placement.has(address)
-    }
-
-
-def is_network_failure_expected(step: Step, steps: Round, before: Sequence[Host]) -> bool:
-    """Whether a step on a changing network was allowed to fail, because of the state of the networks."""
-    if not step.network:
-        return False
-    others = [other for other in steps if other is not step and other.network]
-    if any(other.created_network or other.removes_network for other in others):
-        return True
-    if any(host.troubled_networks for host in before):
-        return True
-    is_start = not step.removes_network and not step.created_network
-    if is_start and step.network in before[step.host - 1].overlapping_networks:
-        return True
-    if step.removes_network:
-        containers = [container for host in before for container in host.containers]
-        if any(map(_is_on(step.network), containers)) or step.network in {other.network for other in others}:
-            return True
-    return bool(step.created_network) and _is_taken(step, before[step.host - 1])
-
-
-def _is_taken(step: Step, host: Host) -> bool:
-    """Whether another network has the name or a part of the subnet that the step asks for."""
-    removed = step.network if step.removes_network else ""
-    remaining = {name: placement for name, placement in host.networks.items() if name != removed}
-    (subnet,) = map(IPv4Network, _SUBNET.findall(step.command))
-    return step.created_network in remaining or any(
-        subnet.overlaps(placement.subnet) or subnet.overlaps(placement.block)
-        for placement in remaining.values()
-    )

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from ipaddress import IPv4Address
 
 from tests.lab.addresses.consistency import Container, Fault, Host
-from tests.lab.addresses.random_steps import Round
+from tests.lab.addresses.random_steps import Round, Step
 
 
 def list_started_together(before: Iterable[Host], after: Sequence[Host], steps: Round) -> set[str]:
@@ -72,16 +72,41 @@ def find_moved(before: Iterable[Host], after: Sequence[Host], excused: Collectio
 
 
 def find_readdressed(before: Iterable[Host], after: Sequence[Host], steps: Round) -> Iterator[Fault]:
-    """Containers of the proxy that run with another address than before, although no records were lost."""
-    if any(step.command in ("lose-volume", "expire-off", "expire-cut") for step in steps):
-        return
-    former = {container.id: container.addresses for host in before for container in host.containers}
+    """Containers of the proxy that run with another address, although their host lost no records."""
+    lost = {f"host{step.host}" for step in steps if step.command.startswith(("lose-volume", "expire-"))}
+    former = {
+        container.id: container.addresses
+        for host in before
+        if host.name not in lost
+        for container in host.containers
+    }
     for host in after:
         for container in host.containers:
             old, new = former.get(container.id), container.addresses
             if container.is_proxied and old and new and old != new:
                 text = f"{container.name} had {sorted(old)} and came back with {sorted(new)}"
                 yield Fault(rule="moved", host=host.name, about=container.name, text=text)
+
+
+def find_lost_settings(before: Iterable[Host], after: Sequence[Host], steps: Round) -> Iterator[Fault]:
+    """Containers that have lost a network, an alias or a fixed address."""
+    former = {container.id: container.settings for host in before for container in host.containers}
+    for host in after:
+        own = [step for step in steps if host.name == f"host{step.host}"]
+        for container in host.containers:
+            lost = former.get(container.id, frozenset()) - container.settings
+            if lost := {setting for setting in lost if not _may_lose(container, setting.split()[-1], own)}:
+                text = f"{container.name} has lost {', '.join(sorted(lost))}"
+                yield Fault(rule="lost settings", host=host.name, about=container.name, text=text)
+
+
+def _may_lose(container: Container, network: str, steps: Sequence[Step]) -> bool:
+    """steps: those on the container's host."""
+    commands = [step.command for step in steps if step.container == container.name]
+    if any(f"network disconnect {network} " in command for command in commands):
+        return True
+    # "Lost networks" in docs/reference/recovery.md: the plugin is killed while the container starts.
+    return bool(commands) and any(step.kills_plugin for step in steps)
 
 
 def _is_elsewhere(address: str, host: Host) -> bool:

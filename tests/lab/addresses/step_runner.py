@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import contextmanager
 from itertools import chain
 from typing import Any, Final
 
-from tests.lab.addresses.consistency import EVENTUAL, Fault, Host, find_faults
+from tests.lab.addresses.consistency import EVENTUAL, IMMEDIATE, Fault, Host, find_faults
+from tests.lab.addresses.crashes import CrashError, attempt, check_no_crash, require
 from tests.lab.addresses.duplicates import DuplicateJudge, describe_reports, resolve_duplicate
+from tests.lab.addresses.excuses import Circumstances, is_excused
 from tests.lab.addresses.missed_stops import MissedStops
 from tests.lab.addresses.observation import ObservationError, Observer
 from tests.lab.addresses.probes import INTERVAL_S, find_unreached, warm_caches
@@ -19,13 +22,18 @@ from tests.lab.addresses.random_steps import (
     FIRST_NETWORK,
     ISOLATED_NETWORK,
     LAUNCH_OPTIONS,
+    Part,
     Round,
     Step,
     format_rounds,
-    is_failure_expected,
-    is_network_failure_expected,
 )
-from tests.lab.addresses.restarts import find_down, find_moved, find_readdressed, list_started_together
+from tests.lab.addresses.restarts import (
+    find_down,
+    find_lost_settings,
+    find_moved,
+    find_readdressed,
+    list_started_together,
+)
 from tests.lab.box import BoxError
 from tests.lab.checks import until
 from tests.lab.copies import copy_host
@@ -34,7 +42,7 @@ from tests.lab.hosts import Lab, LabHost
 from tests.lab.leftovers import state_of
 from tests.lab.operations import at_once, networks, report, wait_for_connections
 from tests.lab.recreate import RECREATE
-from tests.lab.shell import CommandError, Result
+from tests.lab.shell import CommandError
 from tests.lab.stored_config import LOSE_VOLUME
 
 #: The plugin reconciles every 12 s instead of every minute. That is also how long it waits before it removes
@@ -56,6 +64,12 @@ _SHOWN_ROUNDS: Final = 40
 #: The last host is always ephemeral, with a lease that no isolation outlasts. Any host may get the short one.
 _LONG_LEASE: Final = "--ephemeral=1h"
 _SHORT_LEASE_S: Final = 10
+#: The filter spares the operator's network of used_host.py.
+_PRUNE: Final = "docker network prune -f --filter label!=com.docker.compose.project"
+
+
+class UnexpectedRefusalError(Exception):
+    """Ends an `until`, which would try again after an AssertionError."""
 
 
 class Runner:
@@ -68,7 +82,9 @@ class Runner:
         self._rest: Sequence[Mapping[str, Any]] = ()
         """The state of each host without containers."""
         self._cut: set[int] = set()
-        self._healed_at = float("-inf")
+        self._healed_at: dict[int, float] = {}
+        self._unsettled: set[str] = set()
+        """The hosts that have released reservations in this round, or started containers that are gone."""
         self._shortages: set[str] = set()
         """The log lines in which a plugin has released the addresses of stopped containers."""
         self._since: dict[Fault, float] = {}
@@ -81,12 +97,12 @@ class Runner:
 
     def launch(self) -> None:
         """Launch the first host with `--encrypt` and the others with `--join`."""
-        at_once(*(lambda host=host: host.run("weave setup", timeout=300) for host in self._hosts))
+        at_once(*(lambda host=host: require(host, "weave setup", timeout=300) for host in self._hosts))
         self._launch_on(self._hosts[0], "--encrypt")
         for host in self._hosts[1:]:
             self._join(host)
         self._wait_for_full_mesh()
-        self._hosts[0].run(f"weave network create {ISOLATED_NETWORK}")
+        require(self._hosts[0], f"weave network create {ISOLATED_NETWORK}")
         for host in self._hosts:
             until(
                 lambda: ISOLATED_NETWORK in networks(host),  # noqa: B023
@@ -94,7 +110,9 @@ class Runner:
                 f"{host.name} has network {ISOLATED_NETWORK}",
             )
         # Docker creates docker_gwbridge for the first container, and keeps it.
-        at_once(*(lambda host=host: host.run("docker run --rm --net weave busybox") for host in self._hosts))
+        at_once(
+            *(lambda host=host: require(host, "docker run --rm --net weave busybox") for host in self._hosts)
+        )
         self.seen = self._settle((), self.seen, _DISRUPTED_S)
         self._rest = [state_of(host) for host in self._hosts]
         self.run((Step(1, f"weave network create {FIRST_NETWORK}"),))
@@ -102,58 +120,92 @@ class Runner:
 
     def run(self, steps: Round) -> None:
         """Run the steps concurrently. Raises AssertionError if the hosts do not become consistent."""
-        if not steps:
-            return
-        self.rounds.append(steps)
-        is_disrupted = any(step.is_disruption for step in steps)
+        if steps:
+            self.rounds.append(steps)
+            with self._explaining():
+                self._run(steps)
+
+    def _run(self, steps: Round) -> None:
         began = time.monotonic()
-        has_just_healed = began - self._healed_at < _RETURN_S
-        before = self.seen
+        before, cut = self.seen, set(self._cut)
+        returning = {number for number, healed_at in self._healed_at.items() if began - healed_at < _RETURN_S}
         stall = next((step for step in steps if step.is_stall), None)
-        steps = tuple(step for step in steps if step is not stall)
-        results = self._carry_out_during(stall, steps) if stall else self._carry_out_all(steps)
+        others = tuple(step for step in steps if step is not stall)
+        errors = self._carry_out_during(stall, others) if stall else self._carry_out_all(others)
+        self._judge.note_steps([step for step, error in zip(others, errors, strict=True) if not error])
+        is_disrupted = any(step.is_disruption for step in steps)
         if is_disrupted or self._cut:
             self._accept_shortages()
-        self._judge.note_steps([step for step, result in zip(steps, results, strict=True) if not result])
-        self.seen = self._settle(steps, before, _DISRUPTED_S if is_disrupted else _SETTLE_S)
-        self._missed_stops.note_round(steps, before, self.seen, time.monotonic())
+        self.seen = self._settle(others, before, _DISRUPTED_S if is_disrupted else _SETTLE_S)
+        self._check_logs(steps)
+        self._missed_stops.note_round(others, before, self.seen, time.monotonic())
+        circumstances = Circumstances(
+            steps=steps, before=before, after=self.seen, cut=cut | self._cut, returning=returning
+        )
+        if refusals := [
+            f"refused without a reason: {step}\n{error}"
+            for step, error in zip(others, errors, strict=True)
+            if error
+            and not (is_excused(step, error, circumstances) or self._missed_stops.excuses(error, began))
+        ]:
+            raise AssertionError(self._explain(refusals))
         if stall:
             self._wait_for_full_mesh()
             self._check_reached(_LOST_AFTER_DISRUPTION)
         if not self._cut:
             self._resolve_duplicates()
-        if readdressed := list(find_readdressed(before, self.seen, steps)):
-            raise AssertionError(self._explain(map(str, readdressed)))
-        if is_disrupted or self._cut:
-            return
-        if moved := list(find_moved(before, self.seen, list_started_together(before, self.seen, steps))):
-            raise AssertionError(self._explain(map(str, moved)))
-        for step, result in zip(steps, results, strict=True):
-            if not result or is_network_failure_expected(step, steps, before):
-                continue
-            if has_just_healed and re.search("which still has the subnet|has only just returned", result):
-                continue
-            if self._missed_stops.excuses(result, began):
-                continue
-            if not is_failure_expected(step, before, self.seen):
-                raise AssertionError(self._explain([f"refused without a reason: {result}"]))
+        self._check_addresses_kept(others, before)
+
+    def _check_addresses_kept(self, steps: Round, before: Sequence[Host]) -> None:
+        excused = self._unsettled | {f"host{step.host}" for step in steps if step.stops - {Part.PROXY}}
+        self._unsettled = set()
+        moved = find_moved(before, self.seen, list_started_together(before, self.seen, steps))
+        faults = [
+            *find_readdressed(before, self.seen, steps),
+            *(each for each in moved if each.host not in excused),
+        ]
+        if faults:
+            raise AssertionError(self._explain(map(str, faults)))
+
+    def _check_logs(self, steps: Round) -> None:
+        for host, observer in zip(self._hosts, self._observers, strict=True):
+            for name, log in observer.read_logs().items():
+                check_no_crash(log, f"the log of {name} on {host.name}")
+            failed = host.failed_joins.take()
+            if failed and not any(step.kills_plugin for step in steps if step.host == host.number):
+                raise AssertionError(self._explain(f"Join failed on {host.name}: {line}" for line in failed))
+
+    @contextmanager
+    def _explaining(self) -> Iterator[None]:
+        try:
+            yield
+        except (CrashError, CommandError, UnexpectedRefusalError) as error:
+            raise AssertionError(self._explain([str(error)])) from error
 
     def finish(self) -> None:
         """Wait until nothing is left over, with the containers of the last step and then without them."""
+        with self._explaining():
+            self._finish()
+
+    def _finish(self) -> None:
         self._heal(self._hosts[0])
         self._resolve_duplicates()
         until(self._has_settled, _EVENTUAL_S, "nothing is left over")
         for host in self._hosts:
-            host.run("weave hide; docker ps -aq --filter ancestor=busybox | xargs -r docker rm -f")
+            require(host, "weave hide; docker ps -aq --filter ancestor=busybox | xargs -r docker rm -f")
         until(self._remove_changing_networks, _EVENTUAL_S, "the changing networks are removed")
         for host, baseline in zip(self._hosts, self._rest, strict=True):
             _wait_for_baseline(host, baseline)
+        self._check_logs(())
 
     def _remove_changing_networks(self) -> bool:
         host = self._hosts[0]
         names = networks(host) - {ISOLATED_NETWORK}
         for name in names:
-            host.run(f"weave network rm {name}")
+            result = attempt(host, f"weave network rm {name}")
+            # The other hosts report with a delay that their containers are gone.
+            if result.status != 0 and f"network {name} has containers on " not in result.stderr:
+                raise UnexpectedRefusalError(str(result))
         return not names
 
     def _resolve_duplicates(self) -> None:
@@ -170,10 +222,11 @@ class Runner:
     def _accept_shortages(self) -> None:
         """A host that cannot get more addresses from another one uses those of its stopped containers."""
         for host, observer in zip(self._hosts, self._observers, strict=True):
-            log = host.sh("docker logs weaveplugin 2>&1 | grep 'no free addresses: released'").stdout
+            log = attempt(host, "docker logs weaveplugin 2>&1 | grep 'no free addresses: released'").stdout
             if new := set(log.splitlines()) - self._shortages:
                 self._shortages |= new
                 observer.forget_all()
+                self._unsettled.add(host.name)
 
     def _accept_takeovers(self, seen: Sequence[Host]) -> None:
         """A stopped container loses its address to one that uses it, or reserves it on another host."""
@@ -224,24 +277,29 @@ class Runner:
         return at_once(*(lambda step=step: self._carry_out(step) for step in steps)) if steps else []
 
     def _carry_out(self, step: Step) -> str:
-        """Run a step. Returns an error message, or "" on success."""
+        """Run a step. Returns its exit status and output, or "" on success."""
         host = self._hosts[step.host - 1]
         if step.is_action:
             _ACTIONS[step.command](self, host)
             return ""
+        command = step.command.replace("$RECREATE", RECREATE)
         try:
-            result: Result = host.sh(step.command.replace("$RECREATE", RECREATE), timeout=_COMMAND_S)
-        except (BoxError, CommandError) as error:  # the host may just be switched off
-            return str(error)
-        return "" if result.status == 0 else str(result)
+            result = attempt(host, command, timeout=_COMMAND_S)
+            error = "" if result.status == 0 else str(result)
+        except (BoxError, CommandError) as failure:  # the host may just be switched off
+            error = str(failure)
+        # No excuse may match the command instead of its output.
+        return error.replace(f"{host.name}$ {command}\n", "")
 
     def _settle(self, steps: Round, before: Sequence[Host], limit: float) -> Sequence[Host]:
         """Wait until only EVENTUAL faults remain, and return the observed hosts."""
         began = time.monotonic()
+        touched = {step.container for step in steps}
         while True:
             try:
                 seen = [observer.observe() for observer in self._observers]
-                faults = [*find_faults(seen), *find_down(before, seen, {step.container for step in steps})]
+                faults = [*find_faults(seen), *find_down(before, seen, touched)]
+                faults += find_lost_settings(before, seen, steps)
                 self._judge.note_hosts(seen)
                 excused = {duplicate.address for duplicate in self._judge.find_unavoidable(seen)}
                 faults = [fault for fault in faults if fault.about not in excused]
@@ -258,9 +316,13 @@ class Runner:
 
     def _overdue(self, faults: Iterable[Fault], began: float, limit: float) -> Iterable[Fault]:
         now = time.monotonic()
-        self._since = {fault: self._since.get(fault, now) for fault in faults}
+        previous = self._since
+        self._since = {fault: previous.get(fault, now) for fault in faults}
         for fault, since in self._since.items():
-            if fault.rule in EVENTUAL:
+            if fault.rule in IMMEDIATE:
+                if fault in previous:
+                    yield fault
+            elif fault.rule in EVENTUAL:
                 if fault.rule == "ring" and self._cut:
                     self._since[fault] = now
                 if now - since > _EVENTUAL_S:
@@ -295,6 +357,16 @@ class Runner:
         host.power_off()
         host.boot()
 
+    def _prune_and_reboot(self, host: LabHost) -> None:
+        require(host, _PRUNE)
+        host.stop_engine()
+        self._reboot(host)
+
+    def _stop_prune_and_reboot(self, host: LabHost) -> None:
+        """Without running containers, the prune removes all weave networks and docker_gwbridge."""
+        require(host, "docker ps -q --filter ancestor=busybox | xargs -r docker stop -t 1")
+        self._prune_and_reboot(host)
+
     def _copy(self, host: LabHost) -> None:
         """Boot the host and a clone of it. The clone rejoins under a new name and is then removed."""
         # The copy's containers have the same `--ip`, so they take over the reservations of stopped ones.
@@ -308,27 +380,27 @@ class Runner:
             copy.boot()
             message = f"{copy.ip} is a copy of {host.name}"
             until(
-                lambda: message in copy.run("weave status"),
+                lambda: message in require(copy, "weave status"),
                 _DISRUPTED_S,
                 f"{copy.name} reports that it is a copy",
             )
-            self._follow_advice(copy, copy.run("weave rejoin 2>&1", timeout=_DISRUPTED_S))
+            self._follow_advice(copy, require(copy, "weave rejoin 2>&1", timeout=_DISRUPTED_S))
             # Their MAC addresses are part of their settings, which Docker lets no plugin override.
-            copy.run("docker ps -aq --filter label=recreated | xargs -r docker rm -f")
+            require(copy, "docker ps -aq --filter label=recreated | xargs -r docker rm -f")
             observers = [*self._observers, Observer(copy)]
             until(lambda: _is_consistent(observers), _DISRUPTED_S, f"{copy.name} has its own addresses")
-            copy.run("docker ps -aq --filter ancestor=busybox | xargs -r docker rm -f")
-            copy.run("weave reset", timeout=_DISRUPTED_S)
+            require(copy, "docker ps -aq --filter ancestor=busybox | xargs -r docker rm -f")
+            require(copy, "weave reset", timeout=_DISRUPTED_S)
             self._observers[host.number - 1].forget_taken(dict.fromkeys(fixed, "the copy's container"))
         finally:
             copy.replace()  # it has the source's machine ID
 
     def _relaunch(self, host: LabHost) -> None:
-        host.run("weave stop", timeout=_DISRUPTED_S)
+        require(host, "weave stop", timeout=_DISRUPTED_S)
         self._launch_on(host)
 
     def _lose_volume(self, host: LabHost) -> None:
-        host.run(f"weave stop && {LOSE_VOLUME}", timeout=_DISRUPTED_S)
+        require(host, f"weave stop && {LOSE_VOLUME}", timeout=_DISRUPTED_S)
         self._observers[host.number - 1].forget_all()
         self._judge.forget(host.name)
         # Other hosts may have allocated addresses that this host's containers still use.
@@ -345,36 +417,37 @@ class Runner:
         other = next(other for other in self._hosts if other is not host)
         before = self.seen[host.number - 1]
         used = {ip for entry in before.containers for ip in entry.addresses if ip.startswith("10.32.0.")}
-        host.run("weave stop", timeout=_DISRUPTED_S)
+        require(host, "weave stop", timeout=_DISRUPTED_S)
         self._launch_on(host, f"--ephemeral={_SHORT_LEASE_S}s")
         until(lambda: _find_lease_s(other, before.peer) == _SHORT_LEASE_S, _DISRUPTED_S, "the lease is known")
-        host.run("weave prime", timeout=_DISRUPTED_S)
+        require(host, "weave prime", timeout=_DISRUPTED_S)
         leave()
         until(lambda: not _is_owner(other, before.peer), _DISRUPTED_S, f"{host.name} is removed")
+        self._unsettled.add(other.name)
         given = sorted(used | before.exposed)[::2]
         for address in given:
-            other.sh(f"docker run -d --init --label heir --net weave --ip {address} busybox sleep 1d")
+            attempt(other, f"docker run -d --init --label heir --net weave --ip {address} busybox sleep 1d")
         come_back()
         until(lambda: "Refusal" not in report(host)["IPAM"], _DISRUPTED_S, f"{host.name} has rejoined")
         until(lambda: not report(host)["IPAM"]["PendingClaims"], _DISRUPTED_S, "its claims are settled")
         seen = until(self._observe_without_duplicates, _DISRUPTED_S, "no address is used twice")
         self._observers[host.number - 1].accept_removal(seen[host.number - 1].containers)
-        other.run("docker ps -aq --filter label=heir | xargs -r docker rm -f")
+        require(other, "docker ps -aq --filter label=heir | xargs -r docker rm -f")
         # Containers with --ip, and those of the proxy, have lost their interface or have failed to start.
         running = {container.id for container in before.containers if container.is_running}
         for container in seen[host.number - 1].containers:
             if (container.is_running or container.id in running) and (
                 container.wanted - container.addresses or container.is_proxied
             ):
-                host.sh(f"docker restart -t 1 {container.name}")
+                attempt(host, f"docker restart -t 1 {container.name}")
         for observer in self._observers:
             observer.forget_taken(dict.fromkeys(given, "the heir's container"))
         lease = _LONG_LEASE if host is self._hosts[-1] else "--unset ephemeral"
-        host.run(f"{_HOOKS} weave relaunch {lease}", timeout=_DISRUPTED_S)
+        require(host, f"{_HOOKS} weave relaunch {lease}", timeout=_DISRUPTED_S)
         # The others have stopped dialling it.
         for peer in self._hosts:
             if peer is not host:
-                peer.run(f"weave connect {host.ip}")
+                require(peer, f"weave connect {host.ip}")
 
     def _observe_without_duplicates(self) -> list[Host]:
         try:
@@ -387,16 +460,16 @@ class Runner:
     def _follow_advice(self, host: LabHost, output: str) -> None:
         """Run the commands that weave suggested for giving containers new addresses."""
         for command in re.findall(r"another one: (.+)", output):
-            host.sh(command)
+            attempt(host, command)
 
     def _join(self, host: LabHost) -> str:
         """Launch weave with an invitation, and return its output."""
-        token = next(other for other in self._hosts if other is not host).run("weave invite -q")
+        token = require(next(other for other in self._hosts if other is not host), "weave invite -q")
         return self._launch_on(host, f"--join {token} {_LONG_LEASE if host is self._hosts[-1] else ''}")
 
     def _launch_on(self, host: LabHost, options: str = "") -> str:
         """Launch weave, with its stored options if it has any, and return its output."""
-        return host.run(f"{_HOOKS} weave launch {LAUNCH_OPTIONS} {options} 2>&1", timeout=_DISRUPTED_S)
+        return require(host, f"{_HOOKS} weave launch {LAUNCH_OPTIONS} {options} 2>&1", timeout=_DISRUPTED_S)
 
     def _cut_off(self, host: LabHost) -> None:
         self._cut.add(host.number)
@@ -404,16 +477,16 @@ class Runner:
 
     def _separate(self, host: LabHost) -> None:
         """Cut a host off without open connections, so that neither side counts the other's containers."""
-        host.run("docker stop weave", timeout=_DISRUPTED_S)
+        require(host, "docker stop weave", timeout=_DISRUPTED_S)
         self._cut_off(host)
-        host.run("docker start weave", timeout=_DISRUPTED_S)
+        require(host, "docker start weave", timeout=_DISRUPTED_S)
 
     def _heal(self, _: LabHost) -> None:
-        self._cut.clear()
+        healed, self._cut = self._cut, set()
         self._lab.unblock()
         # TCP retransmission backs off, so a connection can stall for as long again as the partition lasted.
         until(self._do_all_respond, _DISRUPTED_S, "all hosts respond again")
-        self._healed_at = time.monotonic()
+        self._healed_at |= dict.fromkeys(healed, time.monotonic())
 
     def _do_all_respond(self) -> bool:
         ips = {host.ip for host in self._hosts}
@@ -424,6 +497,8 @@ _ACTIONS: Final[Mapping[str, Callable[[Runner, LabHost], None]]] = {
     "kill-engine": Runner._kill_engine,
     "restart-engine": Runner._restart_engine,
     "reboot": Runner._reboot,
+    "prune-reboot": Runner._prune_and_reboot,
+    "stop-prune-reboot": Runner._stop_prune_and_reboot,
     "copy": Runner._copy,
     "relaunch": Runner._relaunch,
     "lose-volume": Runner._lose_volume,

@@ -40,3 +40,5 @@ def test_a_duplicate_is_excused_only_for_a_block_that_was_chosen_blindly(
     assert (
         judge.find_unavoidable(hosts) == [Duplicate(ADDRESS, ("host1", "host2"), ("x1", "x2"))] * is_excused
     )
+    third = replace(make_host(3), exposed=frozenset({ADDRESS}))
+    assert judge.find_unavoidable([*hosts, third]) == []

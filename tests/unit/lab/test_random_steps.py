@@ -1,4 +1,4 @@
-"""Random steps are reproducible from a seed and from text, and expected failures are recognized."""
+"""Random steps are reproducible from a seed and from text."""
 
 from __future__ import annotations
 
@@ -7,10 +7,8 @@ import pytest
 from tests.lab.addresses.random_steps import (
     Chooser,
     Round,
-    Step,
     StepSyntaxError,
     format_rounds,
-    is_failure_expected,
     parse_rounds,
 )
 from tests.unit.lab.sample_hosts import DB, FAR, WEB, make_host, stopped
@@ -52,12 +50,7 @@ def test_formatted_steps_can_be_parsed() -> None:
         parse_rounds("docker ps")
 
 
-def test_command_may_fail_if_the_address_is_in_use() -> None:
-    def is_right(command: str) -> bool:
-        return is_failure_expected(Step(2, command), HOSTS, HOSTS)
-
-    assert is_right("docker run --name b2 --net weave --ip 10.32.0.5 busybox")
-    assert is_right("docker run --name b2 --net weave --ip 10.32.0.40 busybox")
-    assert not is_right("docker run --name b2 --net weave --ip 10.32.0.41 busybox")
-    assert not is_right("docker run --name b2 --net weave busybox")
-    assert not is_right("docker start a1"), "only the container itself has it"
+def test_each_disruption_stops_a_part_of_its_host_or_only_cuts_it_off() -> None:
+    steps = {step for seed in range(5) for steps in rounds_of(seed) for step in steps if step.is_disruption}
+    assert {step.command.split()[0] for step in steps if not step.stops} == {"isolate", "heal", "stall"}
+    assert {"prune-reboot", "stop-prune-reboot"} <= {step.command for step in steps}
