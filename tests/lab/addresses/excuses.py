@@ -39,6 +39,7 @@ _OUTAGES: Final[Mapping[Part, re.Pattern[str]]] = {
         r"unexpected EOF|read: connection reset by peer|write: broken pipe",
         # The engine stops all containers when it ends, or else when it starts again.
         r"[Cc]ontainer \S+ (is not running|died|is restarting)",
+        r"[a-e]\d+ container is not running",
     ),
     Part.PLUGIN: _any_of(
         r"the-weave-plugin-is-not-running",
@@ -52,12 +53,19 @@ _OUTAGES: Final[Mapping[Part, re.Pattern[str]]] = {
         r"the weave router is not running",
         r"the router did not answer [A-Z]+ /",
         r"the router cancelled the address request",
+        r"the weave plugin timed out after ",
         r"cannot connect to the router at ",
         r"weave container is (not present|not running|restarting)",
     ),
 }
 #: Only a command that uses the proxy can notice its outage.
 _PROXY_DOWN: Final = _any_of(rf"{_CANNOT_CONNECT}.*weave\.sock")
+#: `weave stop` removes the network `weave` unless a container runs on it.
+_NO_DEFAULT_NETWORK: Final = _any_of(
+    r"network (weave|[0-9a-f]{64}) not found",
+    r"could not find a network matching network mode weave\b",
+    r"unknown network weave id ",
+)
 #: The plugin applies a change of a network to Docker.
 _NOT_APPLIED: Final = _any_of(r"network (\S+) was (?:created in|removed from) the mesh, but Docker on this")
 #: These errors name the hosts that the step's host cannot reach.
@@ -68,7 +76,10 @@ _UNREACHABLE: Final = _any_of(
     r"lost contact with the majority, which may take over its addresses: waiting for ((?:\S+, )*\S+)",
 )
 _NO_RESPONSE: Final = _any_of(
-    r"all peers with free addresses are busy or unreachable", r"the host that owns it does not respond"
+    r"all peers with free addresses are busy or unreachable",
+    r"the host that owns it does not respond",
+    r"all IP ranges owned by unreachable peers",
+    r"allocator status: awaiting consensus",
 )
 _FORMER_SUBNET: Final = _any_of(
     r"may be in use on (\S+), which (?:still has the subnet|has only just returned)"
@@ -112,7 +123,7 @@ class Circumstances:
     cut: Collection[int]
     """The hosts that were cut off from the others for any part of the round."""
     returning: Collection[int]
-    """The hosts whose partition had ended just before."""
+    """The hosts that were absent until just before the round."""
 
     @property
     def absent(self) -> set[int]:
@@ -147,6 +158,8 @@ def _is_own_host_down(step: Step, error: str, circumstances: Circumstances) -> b
     stopped = {part for other in circumstances.steps if other.host == step.host for part in other.stops}
     if Part.PROXY in stopped and "weave.sock" in step.command and _PROXY_DOWN.search(error):
         return True
+    if Part.DEFAULT_NETWORK in stopped and _NO_DEFAULT_NETWORK.search(error):
+        return True
     if stopped & {Part.PLUGIN, Part.ROUTER} and _NOT_APPLIED.search(error):
         return True
     return any(pattern.search(error) for part, pattern in _OUTAGES.items() if part in stopped)
@@ -154,7 +167,7 @@ def _is_own_host_down(step: Step, error: str, circumstances: Circumstances) -> b
 
 def _is_other_host_absent(step: Step, error: str, circumstances: Circumstances) -> bool:
     absent = circumstances.absent
-    if absent and _NO_RESPONSE.search(error):  # it names no host
+    if absent and _NO_RESPONSE.search(error):  # these name no host
         return True
     return _are_apart(step.host, _list_hosts(_find(_UNREACHABLE, error)), absent)
 
@@ -200,6 +213,9 @@ def _is_in_flux(name: str, step: Step, circumstances: Circumstances) -> bool:
     """Whether another step creates or removes the network, or the hosts do not agree on it."""
     others, before = circumstances.list_others(step), circumstances.before
     if any(name in (other.created_network, other.removed_network) for other in others):
+        return True
+    # A router without its database learns the definitions only when it has joined again.
+    if any(other.host == step.host and other.command == "lose-volume" for other in others):
         return True
     if any(name in host.troubled_networks for host in before):
         return True

@@ -103,6 +103,7 @@ class Part(Enum):
     PROXY = auto()
     PLUGIN = auto()
     ROUTER = auto()
+    DEFAULT_NETWORK = auto()
     ENGINE = auto()
     POWER = auto()
 
@@ -113,9 +114,10 @@ _STOPS: Final[Mapping[str, frozenset[Part]]] = {
     r"kill .* weaveproxy\)": frozenset({Part.PROXY}),
     r"kill .* weaveplugin\)": frozenset({Part.PLUGIN}),
     r"kill .* weave\)|separate": frozenset({Part.ROUTER}),
-    r"relaunch|lose-volume|expire-cut|weave stop.*": _DAEMONS,
+    r"relaunch|lose-volume|expire-cut|weave stop.*": _DAEMONS | {Part.DEFAULT_NETWORK},
     r"(kill|restart)-engine": _DAEMONS | {Part.ENGINE},
-    r"(stop-)?(prune-)?reboot|copy|expire-off": frozenset(Part),
+    r"(stop-)?(prune-)?reboot|copy": _DAEMONS | {Part.ENGINE, Part.POWER},
+    r"expire-off": frozenset(Part),
 }
 
 

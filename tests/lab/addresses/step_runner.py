@@ -47,7 +47,8 @@ from tests.lab.stored_config import LOSE_VOLUME
 
 #: The plugin reconciles every 12 s instead of every minute. That is also how long it waits before it removes
 #: an orphan, so it must exceed the 10 s that one of Docker's calls may take.
-_HOOKS: Final = plugin_hooks(reconcile_interval_s=12)
+_RECONCILE_S: Final = 12
+_HOOKS: Final = plugin_hooks(reconcile_interval_s=_RECONCILE_S)
 #: How long hosts may take to settle: after commands, after a disruption, and until leftovers are removed.
 _SETTLE_S: Final = 15.0
 _DISRUPTED_S: Final = 120.0
@@ -82,7 +83,8 @@ class Runner:
         self._rest: Sequence[Mapping[str, Any]] = ()
         """The state of each host without containers."""
         self._cut: set[int] = set()
-        self._healed_at: dict[int, float] = {}
+        self._absent_at: dict[int, float] = {}
+        """By host number: the end of the last round in which the others could not reach it."""
         self._unsettled: set[str] = set()
         """The hosts that have released reservations in this round, or started containers that are gone."""
         self._shortages: set[str] = set()
@@ -128,7 +130,7 @@ class Runner:
     def _run(self, steps: Round) -> None:
         began = time.monotonic()
         before, cut = self.seen, set(self._cut)
-        returning = {number for number, healed_at in self._healed_at.items() if began - healed_at < _RETURN_S}
+        returning = {number for number, absent_at in self._absent_at.items() if began - absent_at < _RETURN_S}
         stall = next((step for step in steps if step.is_stall), None)
         others = tuple(step for step in steps if step is not stall)
         errors = self._carry_out_during(stall, others) if stall else self._carry_out_all(others)
@@ -136,12 +138,14 @@ class Runner:
         is_disrupted = any(step.is_disruption for step in steps)
         if is_disrupted or self._cut:
             self._accept_shortages()
+        self._postpone_cleanup(steps, time.monotonic() - began)
         self.seen = self._settle(others, before, _DISRUPTED_S if is_disrupted else _SETTLE_S)
         self._check_logs(steps)
         self._missed_stops.note_round(others, before, self.seen, time.monotonic())
         circumstances = Circumstances(
             steps=steps, before=before, after=self.seen, cut=cut | self._cut, returning=returning
         )
+        self._absent_at |= dict.fromkeys(circumstances.absent, time.monotonic())
         if refusals := [
             f"refused without a reason: {step}\n{error}"
             for step, error in zip(others, errors, strict=True)
@@ -155,6 +159,13 @@ class Runner:
         if not self._cut:
             self._resolve_duplicates()
         self._check_addresses_kept(others, before)
+
+    def _postpone_cleanup(self, steps: Round, outage_s: float) -> None:
+        """The plugin begins its wait for an orphan again when it or its own router has been down."""
+        down = {f"host{step.host}" for step in steps if step.stops & {Part.PLUGIN, Part.ROUTER}}
+        for fault in self._since:
+            if fault.rule == "leftover address" and fault.host in down:
+                self._since[fault] += outage_s + 2 * _RECONCILE_S
 
     def _check_addresses_kept(self, steps: Round, before: Sequence[Host]) -> None:
         excused = self._unsettled | {f"host{step.host}" for step in steps if step.stops - {Part.PROXY}}
@@ -482,11 +493,10 @@ class Runner:
         require(host, "docker start weave", timeout=_DISRUPTED_S)
 
     def _heal(self, _: LabHost) -> None:
-        healed, self._cut = self._cut, set()
+        self._cut.clear()
         self._lab.unblock()
         # TCP retransmission backs off, so a connection can stall for as long again as the partition lasted.
         until(self._do_all_respond, _DISRUPTED_S, "all hosts respond again")
-        self._healed_at |= dict.fromkeys(healed, time.monotonic())
 
     def _do_all_respond(self) -> bool:
         ips = {host.ip for host in self._hosts}

@@ -50,6 +50,7 @@ CAUSES = [
     (NO_ROUTER, f"{RUN}\n& host1! kill-engine", f"{RUN}\n& {kill(1, 'weaveproxy')}"),
     (NO_PLUGIN, f"{RUN}\n& {kill(1, 'weaveplugin')}", f"{RUN}\n& {kill(1, 'weave')}"),
     (NO_PROXY, f"{RUN_PROXIED}\n& {kill(1, 'weaveproxy')}", f"{RUN_PROXIED}\n& {kill(3, 'weaveproxy')}"),
+    ("network weave not found", f"{RUN}\n& host1$ weave stop", f"{RUN}\n& host1! reboot"),
     (NO_ENGINE, f"{RUN}\n& host1! reboot", f"{RUN}\n& host2! reboot"),
     (UNREACHABLE, f"host2! isolate\n{RUN_FIXED}", f"host3! isolate\n{RUN_FIXED}"),
     (UNREACHABLE, f"host1! isolate\n{RUN_FIXED}", f"host1! isolate\nhost1! heal\n{RUN_FIXED}"),
@@ -195,3 +196,16 @@ def test_only_a_disruption_of_its_own_host_excuses_a_new_address():
     restart("host1! kill-engine")
     with pytest.raises(AssertionError, match=r"b1 had 10\.32\.0\.6 and came back with 10\.32\.0\.7"):
         restart("host3! kill-engine")
+
+
+@pytest.mark.parametrize(("number", "is_overdue"), [(1, False), (2, True)])
+def test_only_a_restart_on_its_own_host_postpones_the_release_of_a_leftover(number, is_overdue):
+    leaking, *others = make_hosts()
+    lab = ScriptedLab([replace(leaking, owned={"10.32.0.9": frozenset({"10.32.0.9"})}), *others])
+    lab.play(RUN)
+    lab.now += 160
+    if not is_overdue:
+        lab.play(kill(number, "weave"))
+        lab.now += 20
+    with pytest.raises(AssertionError, match="leftover address"):
+        lab.play(kill(2, "weave"))
