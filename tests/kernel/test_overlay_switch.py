@@ -137,7 +137,8 @@ def test_sleeve_is_used_on_a_path_that_drops_large_packets(underlay: Underlay, l
     assert "packets of our MTU 1450 from host1 are silently dropped" in attributes[there.name]["vxlan"]
     eventually(lambda: flooded(one) == flooded(two) == set(), lambda: "VXLAN still floods")
     assert wait_for_mtu(here, NARROW - (1500 - SLEEVE_MTU), within_s=60)["name"] == "sleeve"
-    exchange(client, server, "10.32.2.1", sizes=(100, 1420, 10_000))
+    # The first datagram that is too large is dropped, and its sender is told the path's MTU.
+    exchange(client, server, "10.32.2.1", sizes=(1420, 100, 1420, 10_000))
     with stream(client, server, "10.32.2.1") as running:
         running.wait_for_progress()
         two.allow_large(NARROW)

@@ -4,13 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.lab.addresses.random_steps import (
-    Chooser,
-    Round,
-    StepSyntaxError,
-    format_rounds,
-    parse_rounds,
-)
+from tests.lab.addresses.random_steps import Chooser, Round, StepSyntaxError, format_rounds, parse_rounds
 from tests.unit.lab.sample_hosts import DB, FAR, WEB, make_host, stopped
 
 HOSTS = (make_host(1, DB, stopped(WEB)), make_host(2, FAR))
