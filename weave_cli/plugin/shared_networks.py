@@ -61,6 +61,8 @@ class SharedNetworks(NetworkKeeper):
         self._refusing: dict[str, str] = json.loads(journal.find_fact(_REFUSING_KEY) or "{}")
         """Names by network ID."""
         self._clashes = NameClashes(journal)
+        self._reconnected: set[str] = set()
+        """The networks to which this process has connected all stopped containers."""
         self._requested: set[str] = set()
         self._router_instance = ""
         self._revision = ""
@@ -213,11 +215,17 @@ class SharedNetworks(NetworkKeeper):
         if network and action in (Action.REMOVE, Action.REPLACE):
             await self._docker.call(remove_network, network.id, name=name)
             log.info("removed shared network %s", name)
+        is_ours = network is not None and SHARED_LABEL in network.labels
         if wanted and action in (Action.CREATE, Action.REPLACE):
+            self._reconnected.discard(name)
             if not await self._docker.call(create_network, wanted):
                 raise DockerError(f"another network {name} was created at the same time")
             log.info("created shared network %s with subnet %s", name, wanted.subnet)
+            is_ours = True
+        # Also for an existing network: Docker or the plugin may have stopped right after it was created.
+        if wanted and is_ours and name not in self._reconnected:
             await self._reconnect(name)
+            self._reconnected.add(name)
         if action is Action.REPLACE:
             self._on_replaced()
 

@@ -92,6 +92,23 @@ def test_stopped_containers_follow_a_pruned_network_unless_they_were_disconnecte
     assert host.docker.inspect("left")["NetworkSettings"]["Networks"] == {}
 
 
+def test_the_next_plugin_reconnects_containers_if_a_shutdown_follows_a_prune(host):
+    host.launch()
+    host.create_network("shop")
+    host.docker.run("web", "shop")
+    host.docker.stop("web")
+    with patch("weave_cli.plugin.docker_networks.list_disconnected", return_value=[]):
+        host.docker.prune_networks()
+        host.wait(1)
+        host.plugin.stop()
+    (shop,) = host.docker.list_networks("shop")
+    assert host.docker.endpoint("web", "shop")["NetworkID"] != shop["Id"]
+    host.start_plugin()
+    host.wait(1)
+    host.docker.start("web")
+    assert host.docker.endpoint("web", "shop")["NetworkID"] == shop["Id"]
+
+
 @pytest.mark.acts("remove a duplicate network")
 @pytest.mark.refrains("remove a duplicate network")
 def test_only_a_duplicate_without_containers_is_removed(host):
