@@ -1,7 +1,9 @@
 """The roles of containers on a network with `--isolate-containers`. No I/O.
 
 A spoke (an ordinary container) communicates only with hubs. The role is part of the MAC address, so the
-filters of one container need to know nothing about the others. See docs/internals/data-path.md.
+filters of one container need to know nothing about the others.
+
+A physical device whose MAC address starts with SPOKE_MAC_PREFIX would count as a spoke.
 """
 
 from __future__ import annotations

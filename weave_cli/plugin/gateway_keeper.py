@@ -3,6 +3,11 @@
 Right after `Join`, Docker connects the container to that bridge, and creates it without those settings if it
 is missing. So `CreateEndpoint`, which precedes `Join`, waits until the bridge exists, and until an outdated
 one that is unused was replaced.
+
+While Docker starts and serves no API, the call is refused if the bridge is missing or recorded as outdated,
+and the plugin starts those containers afterwards. If Docker cannot be asked and there is no record of the
+bridge, the rules that isolate the ports are added anyway. A prune between the call and Docker's use of the
+bridge still leaves Docker's own bridge, which doctor reports.
 """
 
 from __future__ import annotations

@@ -3,6 +3,8 @@
 Docker writes the line after Join, then calls EndpointOperInfo, and only then starts the container's program.
 Meanwhile it holds the container's lock and cannot be asked for the file, so the file is found by its content.
 See docs/internals/docker.md.
+
+No form of the IPAM reply avoids that: Go's `net.ParseCIDR` returns 16 bytes, which Docker does not shorten.
 """
 
 from __future__ import annotations

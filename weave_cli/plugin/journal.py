@@ -3,6 +3,20 @@
 Everything is recorded before the plugin responds to Docker. Records that must survive a power failure are
 synced to disk; endpoints are not, because no container survives it. All calls come from one thread and block
 for one disk access at most.
+
+While Docker starts, it calls the plugin but does not serve its API. Each table holds what cannot be learned
+again when it is needed:
+
+    networks         Docker sends their options once, and connects containers at boot before it can be asked.
+    endpoints        DeleteEndpoint has no address, and the plugin may not look into containers.
+    addresses        Docker does not repeat a release, and the router may be down or have lost its data.
+    container_addresses, container_macs, yielded_addresses
+                     Docker forgets the addresses of a stopped container.
+    container_names  Docker 29 names containers in its requests at boot, before it can be asked for their IDs.
+    predecessors     Docker forgets a removed container.
+    names            The router cannot tell the plugin's names from those of `weave dns-add`.
+    facts            Docker asks for the driver's scope before it says whether it has a cluster store.
+                     docs/internals/remembered-state.md lists other facts.
 """
 
 from __future__ import annotations

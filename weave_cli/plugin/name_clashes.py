@@ -2,6 +2,8 @@
 
 `docker compose down` removes a project's network, and the next `up` adopts any network of that name. A shared
 network that took the name in between would let other hosts reach the project's containers.
+
+The time in a definition decides nothing, because another host chooses it.
 """
 
 from __future__ import annotations

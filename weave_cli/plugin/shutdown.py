@@ -5,6 +5,9 @@ DeleteEndpoint and ReleaseAddress for each. Without the plugin each call would t
 endpoints and addresses would be left behind. Docker's API is already closed by then.
 
 A `docker stop` of all containers has the same effect, but the API still responds and reports each signal.
+
+With Docker's usual stop timeout of 15 s, hundreds of containers are not all stopped, and some do not start
+again (`task ... already exists`). The cost is that stopping only the plugin takes a second longer.
 """
 
 from __future__ import annotations

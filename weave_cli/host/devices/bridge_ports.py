@@ -4,6 +4,10 @@
 whose MTU differs from the bridge's, usually 1500. A bridge silently drops packets that exceed the MTU of the
 egress port. So the uplinks must accept such packets; the VXLAN device or the forwarder then reports the path
 MTU to the sender.
+
+The uplinks' MTU is raised no further than necessary. With br_netfilter, the kernel reassembles fragments
+before the bridge and fragments them again at the port's MTU; a host without it would drop what arrives whole.
+For the same reason, the proxy still lowers the MTU of containers from `dockerd --bridge=weave`.
 """
 
 from __future__ import annotations

@@ -11,6 +11,10 @@ The filters of a port form a tree, so that a frame is compared with a few of the
 
 They come after the operator's filters, and the egress filters of the other port still apply. They are encoded
 here, because pyroute2's u32 filters have no hash tables.
+
+A port holds at most 4,096 flows. A filter matches the port, the source and the destination, so a frame with a
+forged or moved source reaches the bridge, which learns it. ARP, broadcasts and multicast also pass the
+bridge.
 """
 
 from __future__ import annotations

@@ -2,6 +2,12 @@
 
 WireGuard often delivers one packet at a time, and the kernel ends merging after each delivery. With a flush
 timeout, it waits for the next segment instead. The end of a message has the flag PSH, and does not wait.
+
+A segment without PSH waits for the timer, or for the next clock tick while its peer keeps sending. Under
+emulation, Linux 5.10 would gain 35 %, and 6.1 loses up to a fifth; other older kernels were not measured.
+
+The setting is in /sys. A refused mount would keep the router from starting, so an encrypted launch first
+tries it in another container. It does so on every kernel, because the host may boot a newer one.
 """
 
 from __future__ import annotations

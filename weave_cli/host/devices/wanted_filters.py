@@ -2,6 +2,8 @@
 
 The modules that set the devices up describe the filters. The router restores them from this list, and doctor
 checks it. It leaves out the filter for router advertisements on containers' ports: operators may remove that.
+
+A port's role is read from the aliases of the port and its bridge, so it needs no stored state and no plugin.
 """
 
 from __future__ import annotations

@@ -3,6 +3,8 @@
 The private key is generated here and then kept only by the kernel, where a restarted router finds it. Packets
 from the device's address leave through the device or not at all, whatever other routes exist, so frames are
 never sent unencrypted because the device is down.
+
+Transmit offloads are off. Under emulation, that saves 4 to 20 % of the instructions of a bulk transfer.
 """
 
 from __future__ import annotations

@@ -2,6 +2,8 @@
 
 Plugin and proxy usually need no others, which saves each of them the 9 MB that importing pyroute2 takes.
 Use pyroute2 for any other change. All functions raise OSError.
+
+With pyroute2, the daemons would take 152 MB (the budget is 140), and an endpoint 9 ms of CPU time, not 2.
 """
 
 from __future__ import annotations

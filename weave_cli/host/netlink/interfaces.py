@@ -1,4 +1,7 @@
-"""Fast queries for the addresses, MTU and state of interfaces in the current namespace."""
+"""Fast queries for the addresses, MTU and state of interfaces in the current namespace.
+
+This module and host/system/tcp_owner.py make single calls, in processes that do not load pyroute2.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Raw netlink, for events and what pyroute2 lacks or is too slow for (docs/internals/architecture.md).
+"""Raw netlink, for events and what pyroute2 lacks or is too slow for.
 
 All functions work in the calling thread's network namespace, and raise OSError. Messages are laid out as in
 linux/netlink.h, rtnetlink.h, if_addr.h and neighbour.h, in native byte order:
@@ -10,6 +10,10 @@ linux/netlink.h, rtnetlink.h, if_addr.h and neighbour.h, in native byte order:
     ndmsg         family u8, pad u8 and u16, index i32, state u16, flags u8, type u8
     rtmsg         family, prefix length, source length, TOS, table, protocol, scope, type: u8; flags u32
     attributes    length u16, type u16, value, padding to 4 bytes; some contain attributes
+
+A pyroute2 socket is unusable after an overflow, so events use this module, and nftables shares its decoder.
+So do thousands of requests, for forwarding entries, routes and tracked connections: each takes 0.06 ms of CPU
+time instead of 0.7 to 2 ms.
 """
 
 from __future__ import annotations

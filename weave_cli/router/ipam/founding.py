@@ -3,6 +3,9 @@
 Hosts without a ring announce themselves, and start the election as soon as none of them can expect a ring
 from elsewhere. Until then each remembers the voters that it has met, which count towards its quorum. See
 docs/protocol/addresses.md#founding.
+
+Hosts wait while any of them has an unreachable target, because that host may have a ring already. A host that
+has joined with a token never divides the range on its own.
 """
 
 from __future__ import annotations

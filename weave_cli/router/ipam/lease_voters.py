@@ -1,4 +1,8 @@
-"""Chooses the voters of this host's lease (docs/protocol/leases.md#voters). No I/O."""
+"""Chooses the voters of this host's lease (docs/protocol/leases.md#voters). No I/O.
+
+The register names its own voters, because hosts that join one side of a partition must not make it a
+majority. Permanent hosts vote, because autoscaling may destroy most of the others at once.
+"""
 
 from __future__ import annotations
 

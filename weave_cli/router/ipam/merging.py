@@ -16,6 +16,10 @@ Invariant: a ring is replaced only by one that ranks higher, by level and then b
 never swap their rings, which would leave both without owners.
 
 See docs/protocol/merging.md.
+
+`weave connect` waits for the merge, because a container that starts before the vote would prevent it. Hosts
+that have adopted a ring own nothing until they have fetched their reserves. If the other mesh disappears
+before that, they need `weave rmpeer`.
 """
 
 from __future__ import annotations

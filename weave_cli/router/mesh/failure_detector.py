@@ -1,4 +1,7 @@
-"""The limits after which a neighbour's TCP connection counts as silent, and its router as gone."""
+"""The limits after which a neighbour's TCP connection counts as silent, and its router as gone.
+
+Keepalive probes cost two small packets per second on each idle connection.
+"""
 
 from __future__ import annotations
 

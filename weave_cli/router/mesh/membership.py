@@ -1,4 +1,8 @@
-"""Reacts to topology changes: relays them, refreshes routes and dial targets, and drops unreachable peers."""
+"""Reacts to topology changes: relays them, refreshes routes and dial targets, and drops unreachable peers.
+
+Every peer reads a description with all of our connections, so further connections are announced together.
+Until then sleeve takes a detour, and a broadcast may arrive twice.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,8 @@
 
 The host that has had the name at its address for longer is the original and keeps it. The copy stays out of
 the mesh. The conflict is gossiped, so that every host can report it.
+
+Machine ID and system UUID do not tell original and copy apart, and the copy may have connected first.
 """
 
 from __future__ import annotations

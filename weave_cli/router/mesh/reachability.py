@@ -15,6 +15,10 @@ Invariant: silence alone closes no connection here, and a busy router is never u
 replies to the probes.
 
 docs/internals/reachability.md gives the reasons.
+
+A sudden rise of the delay by more than 0.8 s can cause one short false alarm. Noticing an overdue reply takes
+up to 2.5 wake-ups per second, a fifth of an idle router's CPU time with 17 neighbours. Any echo reply
+restarts the witnesses' proof. Without a witness that responds, the connection times out after a minute.
 """
 
 from __future__ import annotations

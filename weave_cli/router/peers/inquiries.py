@@ -1,4 +1,7 @@
-"""Inquiries: requests to other routers about themselves and their hosts, and the responses to theirs."""
+"""Inquiries: requests to other routers about themselves and their hosts, and the responses to theirs.
+
+Logging in to other hosts may be impossible, and gossiping these rarely needed facts would be wasteful.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,8 @@
 
 A NAT that has lost its mappings may drop the connection's packets without a reset, so that both ends would
 wait for their timeout.
+
+The old connection first gets time to recover, because a replacement interrupts sleeve for a few round trips.
 """
 
 from __future__ import annotations

@@ -1,6 +1,9 @@
 """Which MAC address is at which peer, learned from frames. No I/O.
 
 An address is local if a frame from it was captured on our bridge, and remote if one came through the mesh.
+
+If a remote address is captured, either its container has moved here, or two bridges were joined in a loop and
+the frame is an echo. A moved container is cut off while an echo is assumed, so that time is short.
 """
 
 from __future__ import annotations

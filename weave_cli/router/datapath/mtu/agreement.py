@@ -4,6 +4,11 @@ Each router announces a limit, and uses the lowest limit in the mesh. A limit co
 knows: its paths, and the hosts that are away or announce nothing. It never includes the announcement of a
 host in the mesh, or two hosts would hold each other down forever.
 See docs/internals/data-path.md#all-hosts-agree-on-one-mtu.
+
+The limit is WEAVE_MTU, or else the lowest that these allow: the default route, which is known before the
+first connection; the route to each neighbour; the heartbeats of neighbours that announce nothing and so
+cannot follow us; and the last limit of each absent host, which new containers must reach when it returns.
+Wider routes do not raise the MTU, because a switch may not carry what the interface allows.
 """
 
 from __future__ import annotations

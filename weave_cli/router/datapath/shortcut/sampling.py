@@ -2,6 +2,9 @@
 
 The socket's filter rejects the flows that are already known, so the busiest ones cannot hide the others, and
 the work depends on the number of new flows rather than of frames.
+
+A packet socket adds 5 % to the cost of every frame, so it is open only briefly. It can take several samples
+to find a flow that sends in bursts, or one of more than 900.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Finds flows by sampling the VXLAN devices, and removes them when the bridge or the firewall changes."""
+"""Finds flows by sampling the VXLAN devices, and removes them when the bridge or the firewall changes.
+
+The shortcut is suspended while the bridge is in promiscuous mode, so `tcpdump -i weave` sees all frames.
+Kernels before 5.0, or without `cls_u32` and `act_mirred`, have no shortcut.
+"""
 
 from __future__ import annotations
 

@@ -6,6 +6,10 @@ probed, and smaller ones are chosen by bisection. The neighbour acknowledges eac
 A lost probe proves nothing by itself. So each retry is followed by *witnesses*: small probes that together
 have as many bytes. The loss counts only if that many bytes arrive. That rules out an outage, and also a full
 queue, which lets a single small packet in while it drops large ones.
+
+Every 10 s while frames above 552 bytes flow, the MTU in use is probed again, and one byte more. TCP typically
+resumes within a minute of a fault, but a container remembers the lower MTU for ten minutes. Each sender
+checks only its own direction, so transfers from a Go router or an earlier release still stall.
 """
 
 from __future__ import annotations

@@ -1,6 +1,8 @@
 """The wire format of overlay `vxlan`: heartbeat frames and control messages.
 
 Heartbeats take the same path as container frames. The layout is in docs/protocol/overlay.md#vxlan.
+
+A working TCP connection proves nothing about VXLAN's UDP port. Sending these frames requires NET_RAW.
 """
 
 from __future__ import annotations

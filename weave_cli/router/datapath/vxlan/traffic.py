@@ -2,6 +2,9 @@
 
 While the host sends frames, the forwarding entries show where they go. While it sends none, nothing is
 polled: the kernel reports the next frame.
+
+A broken path with traffic is therefore left within 3 s if sleeve works. The limits below slow the checks down
+beyond 100 neighbours (where broadcasts take 2 % of a core), or about 5,000 active remote containers.
 """
 
 from __future__ import annotations
