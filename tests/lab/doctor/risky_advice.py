@@ -23,7 +23,7 @@ class Row(NamedTuple):
 
 
 ROWS = (
-    Row("firewall_fixes.py open 3, guides/troubleshooting.md open 2", steps.open_an_nftables_table),
+    Row("firewall_fixes.py open 3", steps.open_an_nftables_table),
     Row("firewall_fixes.py open", steps.accept_local_containers),
     Row(
         """README.md open, router_api/report/advice.py open 4, router_api/report/host_states.py open,
@@ -106,12 +106,8 @@ NIGHT_ROWS = (
         night.restart_docker,
         stops_containers=True,
     ),
-    Row("firewall_fixes.py open, guides/troubleshooting.md open", night.open_ufw),
-    Row(
-        """firewall_fixes.py open 3, guides/troubleshooting.md open, checks/firewall.py open,
-        guides/ipv6.md open""",
-        night.open_firewalld,
-    ),
+    Row("firewall_fixes.py open, guides/launch.md open", night.open_ufw),
+    Row("firewall_fixes.py open 3, guides/launch.md open, checks/firewall.py open", night.open_firewalld),
 )
 
 #: Advice that needs another kind of host, after the file and the name of the test that follows it.
@@ -181,7 +177,8 @@ IN_OTHER_TESTS = (
     (
         "lab/datapath/test_custom_firewalls.py",
         "test_the_ports_of_an_encrypted_host_are_opened_to_all_but_let_nobody_join",
-        "firewall_fixes.py open 2, lifecycle/membership/join.py open, guides/https.md open",
+        "firewall_fixes.py open 2, lifecycle/membership/join.py open, guides/https.md open,"
+        " guides/launch.md open 2",
     ),
     (
         "kernel/test_passwords.py",
