@@ -1,4 +1,7 @@
-"""Checks the IPsec policy that blocks unencrypted VXLAN on a host with a password."""
+"""Checks the IPsec policy that blocks unencrypted VXLAN on a host with a password.
+
+A 64-bit kernel may refuse that policy from a 32-bit program.
+"""
 
 from __future__ import annotations
 
