@@ -1,4 +1,7 @@
-"""The local end of `weave forward`: listens on loopback and passes connections to the relay."""
+"""The local end of `weave forward`: listens on loopback and passes connections to the relay.
+
+If no replica accepts a connection, the command resets it, prints the reason, and keeps running.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
 """Carries many TCP connections over one byte stream. `weave forward` and its relay each run one end.
 
-Each connection has a window, so a slow reader holds up only its own sender. The loop is single-threaded and
-does not use asyncio, which cannot adopt an established TLS connection to Docker.
+Each connection has a window, so a slow reader holds up only its own sender. Half-closes are passed on.
+The loop is single-threaded and does not use asyncio, which cannot adopt an established TLS connection to
+Docker.
 """
 
 from __future__ import annotations
