@@ -265,7 +265,10 @@ def _check_listen_address(report: Report) -> Iterator[Finding]:
 
 
 def check_tasks(context: CheckContext) -> Iterator[Finding]:
-    """Name the daemons' background tasks that keep failing."""
+    """Name the daemons' background tasks that keep failing.
+
+    The tasks of a swarm's managed plugin are not reported; their failures appear only in its log.
+    """
     containers = {"router": context.router, "plugin": context.plugin, "proxy": context.proxy}
     names: dict[str, str] = {daemon: container_name(daemon, context.settings) for daemon in COMPONENTS}
     for entry in context.report.get("FailingTasks", ()) if context.report else ():
