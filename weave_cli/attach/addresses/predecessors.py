@@ -1,6 +1,10 @@
 """Remembers which address a container name had, for the next container of that name. No I/O.
 
 Nothing is reserved: the router merely allocates released addresses last.
+
+A container that is stopped and renamed, as by Portainer or Compose 1.29, gives up its name too. If it is
+still connected, it keeps its address if it runs, or if the plugin restarts, before its replacement starts.
+The replacement then gets a new address, and keeps that. A fixed address is never inherited.
 """
 
 from __future__ import annotations

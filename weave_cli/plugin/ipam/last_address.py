@@ -116,7 +116,8 @@ class StartGuesser:
         """The last address in the pool of the container that is being started; None if that is uncertain.
 
         After a boot, a backup and its replacement may both start by themselves. The address then stays with
-        the one that used it last.
+        the one that used it last. With Docker 29 and systemd services, the other one gets a new address
+        even if it starts alone.
 
         name: of the container, if Docker sent it. Raises UsageError to defer the start: the plugin then
         starts the container itself.

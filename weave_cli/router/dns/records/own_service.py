@@ -1,4 +1,9 @@
-"""Keeps a Compose service's name within its project (docs/protocol/names.md#compose-services). No I/O."""
+"""Keeps a Compose service's name within its project (docs/protocol/names.md#compose-services). No I/O.
+
+After the service is removed, a running client gets another project's container only if that is a successor
+(`OwnService.is_succeeded_by`). A host that was cut off meanwhile may miss the successor. Any restart of the
+client ends this protection, and it then gets any container of that name on its networks.
+"""
 
 from __future__ import annotations
 
