@@ -2,6 +2,9 @@
 
 The latest definition wins the gossip, but its author may not have known that the network was in use. So a
 host holds its previous definition until it has chosen one of the outcomes below.
+
+A removal is undone if a host uses the network. A redefinition is undone if only the old definition is in use,
+and the new one adds no restriction.
 """
 
 from __future__ import annotations
