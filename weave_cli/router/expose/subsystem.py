@@ -1,4 +1,9 @@
-"""Keeps this host's interfaces, firewall rules and DNS listeners in line with its stored exposures."""
+"""Keeps this host's interfaces, firewall rules and DNS listeners in line with its stored exposures.
+
+A route that conflicts with the subnet makes a new exposure fail. An existing one is only reported as failed,
+and after a reboot it is not restored until the route is gone. An address of the host in a wider subnet
+prevents only a new exposure.
+"""
 
 from __future__ import annotations
 
