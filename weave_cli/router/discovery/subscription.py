@@ -1,4 +1,10 @@
-"""Collects the listings of all hosts for one network. No I/O; `now` is monotonic."""
+"""Collects the listings of all hosts for one network. No I/O; `now` is monotonic.
+
+A host that has failed counts as silent after about 2 s, or after 30 s if it was not a neighbour. A failed
+link has the same effect until a third host relays. A host that shuts down with `live-restore` or without a
+plugin may report no stop signals. Its listing is dropped when it stops responding, or 30 s after its router
+has stopped.
+"""
 
 from __future__ import annotations
 
