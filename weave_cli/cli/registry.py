@@ -28,7 +28,7 @@ GROUPS: Final[Mapping[str, Mapping[str, CommandEntry]]] = {
         "connect": CommandEntry("commands.peers", "Add peers to connect to"),
         "relaunch": CommandEntry("launch.commands", "Change options, or upgrade the running daemons"),
         "stop": CommandEntry("launch.stop_commands", "Stop weave on this host"),
-        "reset": CommandEntry("launch.stop_commands", "Leave the mesh and remove everything weave created"),
+        "reset": CommandEntry("launch.stop_commands", "Leave the mesh and remove weave's daemons and data"),
         "revoke": CommandEntry("members.commands", "Lock a host out of an encrypted mesh"),
         "forget": CommandEntry("commands.peers", "Stop trying to connect to peers"),
         "rmpeer": CommandEntry("commands.peers", "Take over the addresses of permanently removed hosts"),

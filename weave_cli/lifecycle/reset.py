@@ -1,4 +1,4 @@
-"""`weave reset`: leaves the mesh and removes everything that weave created."""
+"""`weave reset`: leaves the mesh and removes what weave has created, except its image."""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ EXAMPLES: Final[Mapping[str, tuple[tuple[str, str], ...]]] = {
     "stop": (("weave stop && weave launch --resume", "stop, and start again with the same options"),),
     "reset": (
         ("weave reset --dry-run", "list what would be removed"),
-        ("weave reset", "remove everything"),
+        ("weave reset", "leave the mesh"),
     ),
     "launch-router": (("weave launch-router --no-dns host1", "a router without weaveDNS"),),
     "launch-plugin": (

@@ -56,7 +56,7 @@ def stop_proxy() -> None:
 @click.option("--keep-config", is_flag=True, help="Keep options, peers and membership for 'weave relaunch'")
 @dry_run_option
 def reset() -> None:
-    """Leave the mesh and remove everything weave created.
+    """Leave the mesh and remove weave's daemons and data.
 
     Hands this host's addresses over to other hosts if the router is running. Then removes the router, plugin,
     proxy and their state, the plugin's networks, the bridge, interfaces and firewall rules. Refuses while a
