@@ -1,4 +1,7 @@
-"""The click command class of the launch commands: handles Weave Net's options and local password files."""
+"""The click command class of the launch commands: handles Weave Net's options and local password files.
+
+Unlike in Weave Net, options may also follow the addresses of peers.
+"""
 
 from __future__ import annotations
 
