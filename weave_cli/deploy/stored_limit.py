@@ -1,4 +1,8 @@
-"""Reads the stored list of `--only-networks`, and refuses what it rules out, also while weave is stopped."""
+"""Reads the stored list of `--only-networks`, and refuses what it rules out, also while weave is stopped.
+
+If config.json is lost, the running daemons still enforce the list. But until `weave relaunch` writes the file
+again, `weave attach` and `weave expose` without `--network` are not refused.
+"""
 
 from __future__ import annotations
 

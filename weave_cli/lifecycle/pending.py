@@ -1,4 +1,7 @@
-"""Finds what `weave status` and `weave doctor` report about changes that are not in effect."""
+"""Finds what `weave status` and `weave doctor` report about changes that are not in effect.
+
+On a host with systemd services, only root sees an open change. The status page never shows one.
+"""
 
 from __future__ import annotations
 

@@ -8,6 +8,8 @@ A change that replaces daemons goes from SWITCHING to COMMITTED, once all new da
     SWITCHING   The old configuration is stored, and the old containers have their names. Recovery undoes it.
     COMMITTED   The new configuration is stored. Recovery finishes it.
 
+Until the commit, the new containers have names such as `weave-staged`.
+
 Each command recovers before it plans, so the planner never has to deal with half a change.
 """
 
