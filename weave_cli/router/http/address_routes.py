@@ -1,4 +1,7 @@
-"""HTTP routes of the address allocator."""
+"""HTTP routes of the address allocator.
+
+Unlike in Weave Net, `check-alive` does not make the router ask Docker about the container.
+"""
 
 from __future__ import annotations
 
@@ -41,9 +44,11 @@ class AddressRoutes:
         return text_response(str(self._addresses.default_subnet))
 
     async def tracker(self, _request: web.Request) -> web.Response:
+        """Exists only for Weave Net's script."""
         return text_response("\n")
 
     async def unreachable_owners(self, request: web.Request) -> web.Response:
+        """Empty while this host has a free address in the subnet. For a /32, only its owner counts."""
         text = request.query.get("subnet")
         subnet = parse_cidr(text) if text else self._addresses.default_subnet
         return json_response(self._addresses.list_unreachable_owners(subnet))

@@ -39,6 +39,7 @@ class DiscoveryRoutes:
         return json_response(networks)
 
     async def list_subscriptions(self, _request: web.Request) -> web.Response:
+        """List, by network ID, the prefixes of the labels that any host reads from this host's containers."""
         return json_response(self._discovery.list_subscriptions())
 
     async def enable(self, request: web.Request) -> web.Response:

@@ -105,11 +105,16 @@ class NameRoutes:
         return web.Response(status=204)
 
     async def containers(self, request: web.Request) -> web.Response:
+        """List this host's records. That of a sidecar (`--net=container:NAME`) has no endpoints.
+
+        The report has those of all hosts in `DNS.Containers`, each with its host in `Origin`.
+        """
         with_former = read_flag(await read_form(request), "former")
         records = (*self._names.list_containers(with_former=with_former), *self._discovery.list_sidecars())
         return text_response(json.dumps([*map(format_record, records)]) + "\n")
 
     async def put_container(self, request: web.Request) -> web.Response:
+        """Add or replace a record. The caller must send it again after the router has restarted."""
         form = await read_form(request)
         record = parse_record(_read_json(form, "record"))
         details = parse_details(_read_json(form, "details")) if "details" in form else None
@@ -126,6 +131,11 @@ class NameRoutes:
         return web.Response(status=204)
 
     async def put_services(self, request: web.Request) -> web.Response:
+        """Replace this host's Compose services.
+
+        The report has those of all hosts in `DNS.Services`, and in `DNS.HiddenContainers` the containers that
+        a removed service hides from clients on this host.
+        """
         services = parse_services(_read_json(await read_form(request), "services"))
         if self._limit.names:  # stopped containers may still be on other networks
             listed = {f"key:{key}" for key in list_keys(self._limit.names)}

@@ -110,6 +110,7 @@ class NetworkRoutes:
         return json_response({"revision": feed.revision, "networks": rows, "requested": requested})
 
     async def put_copies(self, request: web.Request) -> web.Response:
+        """Record how this host's Docker networks compare with a revision of the list of networks."""
         form = await read_form(request)
         try:
             rows = Json.parse(form.get("copies", "")).fields()

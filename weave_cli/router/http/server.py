@@ -92,6 +92,7 @@ def make_application(
         application.add_routes(DiscoveryRoutes(router.discovery, policy).routes())
 
     async def add_instance_header(_request: web.Request, response: web.StreamResponse) -> None:
+        """Only the full API has this header, not the addresses for status and metrics."""
         response.headers[INSTANCE_HEADER] = router.instance
 
     application.on_response_prepare.append(add_instance_header)
