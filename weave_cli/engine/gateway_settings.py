@@ -1,7 +1,9 @@
 """Compares docker_gwbridge with the settings that the engine gives a new bridge network. No I/O.
 
 Docker applies `default-network-opts` to networks that are created through its API, but not to the gateway
-bridge that it creates itself. All other settings of dockerd apply to every bridge, or only to docker0.
+bridge that it creates itself. All other settings of dockerd apply to every bridge (`userland-proxy`,
+`iptables`, `ip6tables`, `default-address-pools`), or only to docker0 (`ip`, `mtu`, `icc`, `ip-masq`, `bip`,
+`fixed-cidr`).
 """
 
 from __future__ import annotations
