@@ -1,6 +1,8 @@
 """Compares what the running daemons took from the host with the host as it is now. Changes nothing.
 
-docs/reference/docker-changes.md lists these facts. Options are compared in host_state.py.
+A relaunch recreates each daemon that differs. Options are compared in host_state.py. Two facts are not
+compared: the host keeps its peer name if the machine ID changes, and the proxy keeps the addresses of its
+launch until `weave relaunch -H`.
 """
 
 from __future__ import annotations
@@ -90,7 +92,8 @@ def _compare_router_mounts(sources: Mapping[str, str]) -> Iterator[str]:
         if f"{HOST_FILES}{path}" not in sources:
             yield "was launched before Avahi, and cannot look up peers with names in .local"
     for path in (f"/{name}" for name in MACHINE_ID_PATHS):
-        # At each start of the container, Docker would create a directory in its place.
+        # At each start of the container, Docker would create a directory in its place. A relaunch drops the
+        # mount, but the user has to remove that directory.
         if f"{HOST_FILES}{path}" in sources and not _resolve(path).is_file():
             yield f"mounts {path}, which is no longer a file"
 

@@ -1,4 +1,7 @@
-"""Finds and restores the files that a launch writes to the host, which a new installation lacks."""
+"""Finds and restores the files that a launch writes to the host, which a new installation lacks.
+
+The user's edits of the files for Docker or a network manager are not undone.
+"""
 
 from __future__ import annotations
 
