@@ -16,7 +16,10 @@ SYSTEM_PATH: Final = "/usr/sbin:/sbin:/usr/local/sbin:/usr/bin:/bin"
 
 
 def find_program(name: str) -> str | None:
-    """Search the PATH, then the system directories, which the PATH of `su` and cron lacks."""
+    """Search the PATH, then the system directories, which the PATH of `su` and cron lacks.
+
+    A daemon that runs as a systemd service does not find a program that is only on the user's PATH.
+    """
     return shutil.which(name) or shutil.which(name, path=SYSTEM_PATH)
 
 
