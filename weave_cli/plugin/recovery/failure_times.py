@@ -4,6 +4,10 @@ Docker's API has no time or event for a failed start. Docker saves the container
 the time of that file shows it, unless something else saved it later: Docker's own start, or a change to the
 container. Docker's past events rule both out, or its start time and a fingerprint (see fingerprints.py).
 Without such evidence the container stays down.
+
+Docker keeps only 256 events, so after a crash of the plugin that evidence may be gone. `docker stop` does not
+count as a change, because Docker does not record it for a container that is down. `docker update` with an
+unchanged value leaves only an event, so it is missed if that event is gone.
 """
 
 from __future__ import annotations
