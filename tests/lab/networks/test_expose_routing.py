@@ -242,7 +242,7 @@ def test_a_reload_of_nftables_is_repaired_or_explained(lab, two_hosts):
         assert "Docker's NAT rules are gone" in diagnosis and "systemctl restart docker" in diagnosis
         assert '"ip6tables"' not in diagnosis
 
-        host.run("docker rm -f api; weave stop")
+        host.run("docker rm -f api; weave stop", timeout=180)  # it builds an image with nft
         host.stop_engine()
         host.start_engine("--iptables=false")
         assert "gateway.nat" not in str(list_problems(host))
