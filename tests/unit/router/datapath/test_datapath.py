@@ -306,6 +306,16 @@ async def test_entries_are_added_without_reading_the_table_until_a_path_fails(
     await kernel.close()
 
 
+async def test_a_change_after_the_stop_leaves_the_entries_alone(monkeypatch, caplog) -> None:
+    calls = []
+    monkeypatch.setattr(vxlan_fdb, "reconcile_fdb", lambda wanted, device: calls.append(device))
+    kernel = BareDataPath().connections.kernel
+    await kernel.close()
+    kernel.stop_forwarding(2)
+    await kernel.close()
+    assert not calls and not caplog.records
+
+
 async def test_three_silent_paths_switch_all_to_the_shortest_interval(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

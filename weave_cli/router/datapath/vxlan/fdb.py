@@ -97,6 +97,7 @@ class VxlanFdb:
         self._may_lack_peers = False
         self._indirect: frozenset[PeerName] = frozenset()
         self._is_drop_scheduled = False
+        self._is_closed = False
         # A single thread, so that the last update wins.
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="entries")
 
@@ -124,6 +125,7 @@ class VxlanFdb:
         await self._tasks.wait()
         if self._next_update is not None:
             await asyncio.gather(self._next_update, return_exceptions=True)
+        self._is_closed = True
         self._thread.shutdown()
 
     async def begin(self, neighbour: Neighbour) -> None:
@@ -350,6 +352,8 @@ class VxlanFdb:
         self._applied[device] = wanted
 
     async def _in_thread(self, function: Callable[..., T], *arguments: object) -> T:
+        if self._is_closed:  # the mesh stops later, and may still report changes
+            raise asyncio.CancelledError
         return await asyncio.get_running_loop().run_in_executor(self._thread, function, *arguments)
 
     def _find_addresses(self, peers: Container[PeerName]) -> frozenset[str]:
