@@ -94,7 +94,9 @@ def test_wrong_expired_and_replayed_tokens(
         patch.setattr(time, "time", lambda: now + 7200)
         assert refuse(server, token).code is Code.CLOCK_SKEW
     eventually(lambda: len(json.loads(home.ask("GET", "/invitation")[1])) == 1, home.log)
-    assert refuse(server, replace(expiring, expires=token.expires)).code is Code.TOKEN_EXPIRED
+    # The inviter does not trust the token's expiry. It removes an expired invitation within seconds.
+    extended = replace(expiring, expires=token.expires)
+    assert refuse(server, extended).code in (Code.TOKEN_EXPIRED, Code.TOKEN_WITHDRAWN)
 
     winner = JoinClient(token, "winner", None)
     assert call_in(server.host.namespace, winner.read_options)["--port"] == 6783

@@ -122,7 +122,9 @@ def test_each_bad_token_has_its_own_error(router: Make, monkeypatch: pytest.Monk
         patch.setattr(time, "time", lambda: now + 7200)
         assert refusal(two, token) is Code.CLOCK_SKEW
     eventually(lambda: len(json.loads(one.ask("GET", "/invitation")[1])) == 1, one.log)
-    assert refusal(two, replace(expiring, expires=token.expires)) is Code.TOKEN_EXPIRED
+    # The inviter does not trust the token's expiry. It removes an expired invitation within seconds.
+    extended = replace(expiring, expires=token.expires)
+    assert refusal(two, extended) in (Code.TOKEN_EXPIRED, Code.TOKEN_WITHDRAWN)
 
     # Asking for the options uses nothing. The winner can repeat its join, even after the inviter crashed.
     token = replace(token, addresses=(f"{one.host.address}:7000", *token.addresses))
