@@ -34,6 +34,7 @@ class RemoteCommand:
     output_path: str | None = None
     """The local file that receives the command's stdout."""
     starts_daemons: bool = False
+    is_dry_run: bool = False
 
 
 def must_run_remotely(

@@ -22,7 +22,7 @@ from weave_cli.deploy.extra_options import resolve_variables
 from weave_cli.deploy.helper_container import STDOUT, OnOutput, run_in_container, run_in_helper
 from weave_cli.deploy.helper_request import HelperRequest
 from weave_cli.deploy.image.architecture import find_foreign_architecture
-from weave_cli.deploy.image.builder import build_image, ensure_image, list_images
+from weave_cli.deploy.image.builder import build_image, ensure_image, find_image, list_images
 from weave_cli.deploy.image.recipe import find_content_id
 from weave_cli.engine.client import open_docker, read_info
 from weave_cli.engine.errors import QueryError
@@ -72,9 +72,20 @@ def forward(
             on_output(stream, data)
 
         if command.starts_daemons and (content := find_content_id()) and _find_image(settings, content):
-            # Libraries may have been updated, and a helper container cannot rebuild the image.
-            ensure_image(open_docker(settings), progress)
+            _update_image(settings, progress, is_dry_run=command.is_dry_run)
         return run_on_docker_host(settings, request, show, progress, needs_host=needs is Needs.HOST)
+
+
+def _update_image(settings: Settings, reporter: Reporter, *, is_dry_run: bool) -> None:
+    """Rebuild the image if libraries have been updated, which a helper container cannot do."""
+    if not is_dry_run:
+        ensure_image(open_docker(settings), reporter)
+    elif find_image(open_docker(settings)) == "aged":
+        reporter.notice(
+            f"System libraries have been updated, so the image {image_name()} would be rebuilt first."
+            " This plan omits that, and the restart of daemons that a relaunch then needs.",
+            NoticeCode.NOTE,
+        )
 
 
 def run_remotely(settings: Settings, needs: Needs, arguments: Sequence[str]) -> str:

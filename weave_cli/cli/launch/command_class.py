@@ -113,7 +113,8 @@ class LaunchCommand(WeaveCommand):
 
         if self.name in ("launch", "launch-router"):
             remote_launch.check_first_launch(read_settings(), ctx.params)
-        return replace(remote_launch.inline_files(ctx.meta[ARGUMENTS], ctx.params), starts_daemons=True)
+        command = remote_launch.inline_files(ctx.meta[ARGUMENTS], ctx.params)
+        return replace(command, starts_daemons=True, is_dry_run=ctx.params["dry_run"])
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         warn = get_output(ctx).notice

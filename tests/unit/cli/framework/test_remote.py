@@ -85,11 +85,13 @@ def test_image_of_the_same_version_is_used_if_none_can_be_built(
         ("relaunch", True, True),
         ("launch-proxy", True, True),
         ("relaunch", False, False),
+        ("relaunch --dry-run", True, False),
+        ("relaunch --dry-run", False, False),
         ("stop", True, False),
     ],
 )
 def test_client_rebuilds_the_image_for_a_launch_after_a_library_update(
-    served_engine: FakeEngine, mocker, tmp_path, line: str, is_updated: bool, builds: bool
+    served_engine: FakeEngine, mocker, tmp_path, capsys, line: str, is_updated: bool, builds: bool
 ) -> None:
     mocker.patch("weave_cli.engine.client._read_versions", return_value=("28.5.2", "1.51"))
     mocker.patch("os.geteuid", return_value=1000)
@@ -101,5 +103,6 @@ def test_client_rebuilds_the_image_for_a_launch_after_a_library_update(
     image.labels[recipe.LIBRARIES_LABEL] = recipe.describe_libraries([library])
     if is_updated:
         library.write_text("12")
-    assert root.run([line]) == 0
+    assert root.run(line.split()) == 0
     assert build.called == builds
+    assert ("would be rebuilt" in capsys.readouterr().err) == (is_updated and "--dry-run" in line)
