@@ -8,7 +8,7 @@ import pytest
 
 from weave_cli.base import settings as settings_module
 from weave_cli.base.errors import DockerError
-from weave_cli.base.settings import forwarded_environment, read_settings
+from weave_cli.base.settings import Settings, forwarded_environment, read_settings
 from weave_cli.cli import root
 from weave_cli.deploy import proxy_beacon, proxy_bypass
 from weave_cli.deploy.host_config import HostConfig
@@ -98,6 +98,22 @@ def test_reset_goes_to_the_engine_behind_the_context(hosts, mocker, tmp_path, ho
     os.environ.update(use_context(tmp_path, f"tcp://{host}:12375"))
     assert root.run(["reset"]) == 0
     assert forward.call_args.args[0].docker_url == used
+
+
+@pytest.mark.parametrize(("host", "used"), [("here", _DEFAULT), ("two", "tcp://two:12375")])
+@pytest.mark.parametrize(
+    ("line", "first_user"),
+    [
+        ("forward db:80 0", "forward.actions.ensure_helper_image"),
+        ("run busybox", "commands.run.runs_remotely"),
+    ],
+)
+def test_commands_that_need_only_docker_bypass_the_proxy_too(hosts, mocker, line, first_user, host, used):
+    call = mocker.patch(f"weave_cli.cli.{first_user}", side_effect=DockerError("enough"))
+    mocker.patch("weave_cli.cli.forward.actions.interrupts.listen")
+    os.environ.update(DOCKER_HOST=f"tcp://{host}:12375", ORIG_DOCKER_HOST="")
+    assert root.run(line.split()) == 1
+    assert [value.docker_url for value in call.call_args.args if isinstance(value, Settings)] == [used]
 
 
 @pytest.mark.parametrize("way", ["variable", "context", "arguments", "variable beside a remote context"])

@@ -58,6 +58,10 @@ def run(
         raise click.UsageError("missing image")
     extra_hosts = tuple(map(parse_extra_host, list_option_values(docker_args, "--add-host")))
     settings = read_settings()
+    if settings.docker_url.startswith("tcp://"):
+        from weave_cli.deploy.proxy_bypass import bypass_proxy
+
+        settings = bypass_proxy(settings)
     if not click.get_current_context().meta.get(LOCAL) and runs_remotely(Needs.HOST, settings):
         from weave_cli.cli.commands.docker_command import run_on_remote_host
 

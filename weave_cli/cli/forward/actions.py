@@ -21,6 +21,7 @@ from weave_cli.cli.output.console import print_error
 from weave_cli.cli.output.progress import Progress
 from weave_cli.deploy.helper_container import open_helper
 from weave_cli.deploy.helper_request import HelperRequest
+from weave_cli.deploy.proxy_bypass import bypass_proxy
 from weave_cli.net.addresses import (
     check_assignable,
     explain_invalid_address,
@@ -39,7 +40,7 @@ def forward(*, target: str, local_port: int | None, network: str | None, attach:
     name, port = parse_target(target)
     if attach is not None:
         _check_attach(attach, network)
-    settings = read_settings()
+    settings = bypass_proxy(read_settings())  # a restart of the proxy would end the forward
     interrupts.listen()
     with (
         listen_on_loopback(port if local_port is None else local_port) as listeners,
