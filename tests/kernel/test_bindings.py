@@ -76,6 +76,33 @@ def test_an_exposed_host_has_the_addresses_of_its_own_interfaces(underlay: Under
     assert list_current(host) == {("10.9.0.1", BRIDGE_MAC, AUTOMATIC.vni), ("10.8.0.1", MAC, 0x2A)}
 
 
+def test_a_container_that_starts_right_after_lost_events_is_announced(underlay: Underlay) -> None:
+    host = underlay.host()
+    call_in(host.namespace, lambda: ensure_bridge(BRIDGE_MAC, 1450))
+    host.container()
+    first, last = map(parse_any_address, ("10.9.0.7", "10.9.0.8"))
+
+    async def start_many() -> None:
+        readings = asyncio.Queue[set[int]]()
+        announcer = Announcer(asyncio.get_running_loop().time)
+        announcer._schedule.set_bindings = lambda found, _: readings.put_nowait({b.address for b in found})
+        announcer.start()
+        await readings.get()
+        record_bindings("vethwl1", MAC, ())
+        await asyncio.sleep(0.1)  # the socket is to overflow while the router collects events
+        for _ in range(1000):
+            record_bindings("vethwl1", MAC, (first,))
+        assert await readings.get() == {first}
+        host.container()
+        record_bindings("vethwl2", MAC, (last,))
+        async with asyncio.timeout(10):
+            while await readings.get() != {first, last}:
+                pass
+        announcer.stop()
+
+    call_in(host.namespace, lambda: asyncio.run(start_many()))
+
+
 def test_announcements_of_both_families_leave_through_the_uplinks_that_exist(underlay: Underlay) -> None:
     host = underlay.host()
     other = underlay.host()

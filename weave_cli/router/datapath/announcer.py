@@ -150,7 +150,10 @@ async def _wait_for_rebound(events: socket.socket) -> set[int] | None:
         first = await receive_event(events)
     await asyncio.sleep(_COLLECT_S)
     datagrams = [first, *receive_pending(events)]
-    return set[int]().union(*map(read_rebound, datagrams)) if all(datagrams) else None
+    if all(datagrams):
+        return set[int]().union(*map(read_rebound, datagrams))
+    receive_pending(events)  # until its queue is empty, the socket loses events without another error
+    return None
 
 
 def _send_if_current(announcer: UplinkAnnouncer, binding: Binding) -> None:
