@@ -78,7 +78,7 @@ class AddressController:
         self._usage = _Watch(ReadUsage, self._on_usage, self._calls, timing.interval_s)
         self._wake_at = now
         self._foreign: set[str] = set()
-        """The containers that were on none of our networks when last observed, until a `connect`."""
+        """The containers that were on none of our networks when last observed. Most events skip them."""
 
     # Docker's calls
 
@@ -111,7 +111,7 @@ class AddressController:
 
     def on_event(self, action: str, container: str, now: float) -> None:
         """Schedule an observation of the container that one of Docker's events is about."""
-        if action == "connect":
+        if action in ("connect", "rename"):  # connecting a stopped container causes no event
             self._foreign.discard(container)
         if self._serves_docker and action in _ASSIGNMENT_EVENTS and container not in self._foreign:
             self._containers.add(container, now)

@@ -68,3 +68,15 @@ def test_a_container_from_a_bridge_keeps_the_address_that_it_gets_later(launched
     docker.remove("app")
     launched.wait(3)
     assert address not in launched.list_allocated()
+
+
+def test_a_rename_shows_an_address_that_a_stopped_container_got_without_an_event(launched):
+    docker = launched.docker
+    docker.run("app", "plain")
+    docker.stop("app")
+    launched.wait(3)
+    fixed = {"IPAMConfig": {"IPv4Address": "10.32.0.77"}}
+    docker.call("POST", "/networks/weave/connect", {"Container": "app", "EndpointConfig": fixed})
+    docker.call("POST", "/containers/app/rename?name=web")
+    launched.wait(3)
+    assert "10.32.0.77" in launched.list_allocated()
