@@ -138,3 +138,17 @@ def test_the_uplinks_follow_a_larger_guest_that_comes_and_goes(host, monkeypatch
         return raised, get_link("weave-vxlan").mtu
 
     assert call_in(host.namespace, lambda: asyncio.run(read_mtus())) == (1500, _MTU)
+
+
+def test_a_changed_option_of_an_uplink_is_restored_at_the_next_check(host, monkeypatch):
+    daemons = Daemons(monkeypatch)
+
+    async def change():
+        await daemons.start()
+        await daemons.settle()
+        host.run("bridge link set dev weave-vxlan mcast_router 1")
+        await daemons.settle()
+        await cancel(*daemons.tasks)
+
+    call_in(host.namespace, lambda: asyncio.run(change()))
+    assert "mcast_router 2" in host.run("bridge -d link show dev weave-vxlan")

@@ -48,6 +48,8 @@ _ROLLBACK_S: Final = 10.0
 
 #: Compose services are listed this long after an event, so that a burst takes one request.
 _SERVICES_DELAY_S: Final = 1.0
+#: After this time any event lists them: Docker sends none when a stopped container changes its networks.
+_SERVICES_MAX_AGE_S: Final = 60.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,6 +88,7 @@ class PluginRegistrar(Registrar):
         self._services: frozenset[ComposeService] | None = None
         """What the router has; None if that is unknown."""
         self._are_services_due = False
+        self._services_expire_at = float("-inf")
         self._without_service: set[str] = set()
         """The containers whose events have shown no labels of Compose. A network's events have no labels."""
         for container, address, fqdn in journal.list_names():
@@ -108,6 +111,7 @@ class PluginRegistrar(Registrar):
 
     async def _publish_services(self) -> None:
         self._are_services_due = False
+        self._services_expire_at = asyncio.get_running_loop().time() + _SERVICES_MAX_AGE_S
         if (
             self._monitor.domain is not None
             and (services := await self._docker.call(list_services)) != self._services
@@ -117,7 +121,8 @@ class PluginRegistrar(Registrar):
                 self._services = services
 
     async def _handle(self, event: Event) -> None:
-        if self._may_change_services(event) and not self._are_services_due:
+        are_expired = asyncio.get_running_loop().time() > self._services_expire_at
+        if (self._may_change_services(event) or are_expired) and not self._are_services_due:
             self._are_services_due = True
             self._queue.put_later(_SERVICES_DELAY_S, self._publish_services)
         if not isinstance(event, NetworkEvent):

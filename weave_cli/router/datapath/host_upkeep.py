@@ -28,6 +28,7 @@ from weave_cli.host.netlink.ip_sockets import has_ipv6
 from weave_cli.host.network import MAX_MTU, HostNetwork, HostNetworkConfig, ensure_network, lacks_guard
 from weave_cli.host.system.sysctls import ensure_sysctls
 from weave_cli.net.ipv6 import MIN_IPV6_MTU
+from weave_cli.net.networks import AUTOMATIC
 
 log = logging.getLogger(__name__)
 
@@ -177,16 +178,18 @@ class HostUpkeep:
     async def follow_guest_mtus(self) -> None:
         """Adjust the uplinks as soon as a guest's MTU exceeds the bridge's, or no longer does. Runs forever.
 
-        A full check catches up on lost events, and lowers the uplinks after a larger guest has left.
+        A full check follows lost events and changes to an uplink, and lowers the uplinks after a larger
+        guest has left.
         """
         with open_device_events() as events:
             while True:
                 datagram = await receive_event(events)
-                devices = read_changed(datagram)
-                for device in devices:
+                for device in read_changed(datagram):
                     with suppress(HostError, OSError):  # the device was just removed
                         adjust_mtus(device, self.network.mtu)
-                if not datagram or any(is_larger_guest(device, self.network.mtu) for device in devices):
+                    if device.name in AUTOMATIC.uplinks or is_larger_guest(device, self.network.mtu):
+                        self._force_full_check()
+                if not datagram:
                     self._force_full_check()
 
     def _force_full_check(self) -> None:

@@ -14,6 +14,7 @@ from weave_cli.router_api.discovery import ONEOFF_LABEL, PROJECT_LABEL, SERVICE_
 def launched(host, monkeypatch):
     """The periodic checks never run."""
     monkeypatch.setattr("weave_cli.plugin.wiring.RECONCILE_INTERVAL_S", 3600)
+    monkeypatch.setattr("weave_cli.plugin.registrar._SERVICES_MAX_AGE_S", 3600)
     monkeypatch.setattr("weave_cli.proxy.rewriting.rewriter.Timing", partial(Timing, interval_s=3600))
     host.launch()
     host.start_proxy()
@@ -80,3 +81,16 @@ def test_a_rename_shows_an_address_that_a_stopped_container_got_without_an_event
     docker.call("POST", "/containers/app/rename?name=web")
     launched.wait(3)
     assert "10.32.0.77" in launched.list_allocated()
+
+
+def test_any_event_corrects_an_old_list_of_services(host):
+    host.launch()
+    host.docker.run("db", Labels={PROJECT_LABEL: "shop", SERVICE_LABEL: "db", ONEOFF_LABEL: "False"})
+    host.docker.stop("db")
+    host.wait(15)
+    assert host.report()["DNS"]["Services"]
+    host.engine.containers.clear()  # without an event
+    host.wait(61)
+    host.docker.create("other")
+    host.wait(3)
+    assert not host.report()["DNS"]["Services"]
