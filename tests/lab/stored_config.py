@@ -39,6 +39,8 @@ def read_effective(host):
         if container["Name"] == "/weaveplugin" and config["Labels"][LABEL] in ("0.3.0", "0.4.0", "0.5.0"):
             # An upgrade lifts AppArmor's profile.
             host_config["SecurityOpt"].append("apparmor=unconfined")
+        # An upgrade from before 0.10.2 adds this label.
+        config["Labels"].setdefault("com.centurylinklabs.watchtower.enable", "false")
         host_config["SecurityOpt"] = sorted(host_config["SecurityOpt"] or ())
         effective[container["Name"]] = {
             "options": sorted({text for text in config["Cmd"] if text.startswith("-")} - {"--resume"}),
