@@ -108,6 +108,7 @@ def test_a_start_causes_the_same_requests_beside_3_and_30_containers(underlay, h
 
     async def compare():
         await daemons.start()
+        host.run("ip link set weave type bridge forward_delay 0")  # or each port has an event 15 s later
         await daemons.settle()
         counts = []
         for numbers in (range(1, 4), range(4, 31)):
