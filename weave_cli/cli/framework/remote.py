@@ -71,13 +71,16 @@ def forward(
             progress.clear()
             on_output(stream, data)
 
-        if command.starts_daemons and (content := find_content_id()) and _find_image(settings, content):
+        if command.starts_daemons:
             _update_image(settings, progress, is_dry_run=command.is_dry_run)
         return run_on_docker_host(settings, request, show, progress, needs_host=needs is Needs.HOST)
 
 
 def _update_image(settings: Settings, reporter: Reporter, *, is_dry_run: bool) -> None:
     """Rebuild the image if libraries have been updated, which a helper container cannot do."""
+    check_supported(read_info(settings))
+    if not (content := find_content_id()) or not _find_image(settings, content):
+        return
     if not is_dry_run:
         ensure_image(open_docker(settings), reporter)
     elif find_image(open_docker(settings)) == "aged":
