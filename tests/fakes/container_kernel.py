@@ -13,6 +13,7 @@ from weave_cli.base.names import BRIDGE, HOST_LINK_PREFIX
 from weave_cli.host.devices.bridge import bridge_not_found
 from weave_cli.host.devices.bridge_addresses import BridgeAddress
 from weave_cli.host.devices.veth import VethInfo
+from weave_cli.host.netlink.netlink_socket import encode_request
 from weave_cli.net.addresses import parse_cidr
 
 #: The modules whose imports of the kernel's functions are replaced with the methods of the same names.
@@ -24,6 +25,7 @@ plugin.registrar plugin.shared_networks plugin.veth_pairs plugin.wiring
 proxy.mtu_keeper proxy.registrar proxy.rewriting.attacher proxy.rewriting.exchanges
 """.split()
 MTU = 1376
+_DELETE_TABLE = 0xA02
 
 
 @dataclass
@@ -89,7 +91,7 @@ class FakeKernel:
     def flush_rules(self):
         self.is_gateway_isolated = False
         for sender in self._event_senders:
-            sender.send(b"flushed")
+            sender.send(encode_request(_DELETE_TABLE, b"", 0))
 
     def list_ports(self):
         return [name for name, link in self._list_links().items() if link.bridge]
