@@ -47,8 +47,9 @@ def _is_proxy_of(settings: Settings, original: Settings) -> bool:
 
 
 def _list_stored() -> Sequence[str]:
-    """Return the local proxy's addresses. Assume the default port after a reset, and without root."""
+    """Return the local proxy's addresses, and the default port, which it may have had at `weave env`."""
+    default = f"tcp://{ANY_ADDRESS}:{PROXY_PORT}"
     with suppress(WeaveError, OSError):
         if config := read_config():
-            return config.get("proxy", flags.LISTEN) or ()
-    return [f"tcp://{ANY_ADDRESS}:{PROXY_PORT}"]
+            return [default, *(config.get("proxy", flags.LISTEN) or ())]
+    return [default]

@@ -66,7 +66,7 @@ def use_context(directory, host):
         ("tcp://down:5", "unix:///d.sock", "tcp://down:5"),
         ("tcp://two:12375", "", "tcp://two:12375"),
         ("tcp://down:12375", "", "tcp://down:12375"),
-        ("tcp://127.0.0.1:12375", "", "tcp://127.0.0.1:12375"),
+        ("tcp://127.0.0.1:12375", "", _DEFAULT),
         ("tcp://two:12375", "tcp://one:2375", "tcp://two:12375"),
         ("tcp://down:12375", "tcp://down:2375", "tcp://down:2375"),
         ("tcp://here:12375", "", _DEFAULT),
