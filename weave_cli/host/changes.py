@@ -19,7 +19,17 @@ from weave_cli.base.host_text import read_host_text, read_rows
 from weave_cli.base.names import BRIDGE, BRIDGE_VETH_PREFIX, TUNNEL_DEVICE
 from weave_cli.host.devices.wireguard import TUNNEL_TABLE
 from weave_cli.host.firewall.iptables import filters_bridges, has_br_netfilter
-from weave_cli.host.firewall.nftables import DOCKER_BRIDGE_CHAIN, NETLINK_NETFILTER, NFNLGRP_NFTABLES
+from weave_cli.host.firewall.nftables import (
+    DELETE_RULE,
+    DOCKER_BRIDGE_CHAIN,
+    END_OF_TRANSACTION,
+    NETLINK_NETFILTER,
+    NEW_RULE,
+    NFNLGRP_NFTABLES,
+    RULE_CHAIN,
+    RULE_EXPRESSIONS,
+    RULE_TABLE,
+)
 from weave_cli.host.firewall.rules import UNORDERED_TABLES
 from weave_cli.host.netlink.netlink_socket import (
     MAX_DATAGRAM_SIZE,
@@ -35,14 +45,7 @@ _DEVICES: Final = Path("/sys/class/net")
 _TABLES: Final = Path("/proc/thread-self/net")
 _ATTRIBUTES: Final = ("flags", "mtu", "address")
 _RTNLGRP_IPV4_RULE: Final = 8
-# From linux/netfilter/nf_tables.h.
-_NEW_RULE: Final = 0xA06
-_DELETE_RULE: Final = 0xA08
-_END_OF_TRANSACTION: Final = 0xA0F
 _NFGENMSG_SIZE: Final = 4
-_RULE_TABLE: Final = 1
-_RULE_CHAIN: Final = 2
-_RULE_EXPRESSIONS: Final = 4
 #: Chain names in the kernel's messages, where a zero byte precedes and follows each name. Docker has
 #: per-network rules in one of the last four, depending on its version and `firewall-backend`.
 _CHAINS: Final = (
@@ -109,14 +112,12 @@ async def receive_firewall_change(events: socket.socket) -> bytes:
 
 
 def _is_harmless(kind: int, body: bytes) -> bool:
-    if kind not in (_NEW_RULE, _DELETE_RULE):
-        return kind == _END_OF_TRANSACTION
+    if kind not in (NEW_RULE, DELETE_RULE):
+        return kind == END_OF_TRANSACTION
     rule = read_attributes(body[_NFGENMSG_SIZE:])
-    if _RULE_EXPRESSIONS not in rule or any(chain in body for chain in _CHAINS):
+    if RULE_EXPRESSIONS not in rule or any(chain in body for chain in _CHAINS):
         return False
-    return (
-        read_text(rule.get(_RULE_TABLE)) in UNORDERED_TABLES or read_text(rule.get(_RULE_CHAIN)) == "DOCKER"
-    )
+    return read_text(rule.get(RULE_TABLE)) in UNORDERED_TABLES or read_text(rule.get(RULE_CHAIN)) == "DOCKER"
 
 
 def take_snapshot() -> tuple[object, ...]:

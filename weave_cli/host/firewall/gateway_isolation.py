@@ -22,7 +22,20 @@ from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError, describe_error
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
 from weave_cli.host.firewall.iptables import filters_bridges, has_br_netfilter
-from weave_cli.host.firewall.nftables import FAMILIES, FORWARD, GATEWAY_TABLE, NETLINK_NETFILTER
+from weave_cli.host.firewall.nftables import (
+    DELETE_TABLE,
+    FAMILIES,
+    FORWARD,
+    GATEWAY_TABLE,
+    GET_RULES,
+    NETLINK_NETFILTER,
+    NEW_CHAIN,
+    NEW_RULE,
+    NEW_TABLE,
+    RULE_CHAIN,
+    RULE_EXPRESSIONS,
+    SUBSYSTEM,
+)
 from weave_cli.host.netlink.endpoint_requests import filter_bridge
 from weave_cli.host.netlink.links import find_link, kernel_errors
 from weave_cli.host.netlink.netlink_socket import (
@@ -37,20 +50,12 @@ from weave_cli.host.netlink.netlink_socket import (
 # From linux/netfilter.h and linux/netfilter/nf_tables.h.
 _INET: Final = 1
 _BRIDGE: Final = 7
-_SUBSYSTEM: Final = 10
-_NEW_TABLE: Final = _SUBSYSTEM << 8
-_DELETE_TABLE: Final = _SUBSYSTEM << 8 | 2
-_NEW_CHAIN: Final = _SUBSYSTEM << 8 | 3
-_NEW_RULE: Final = _SUBSYSTEM << 8 | 6
-_GET_RULES: Final = _SUBSYSTEM << 8 | 7
 _TABLE_NAME: Final = 1
 _CHAIN_NAME: Final = 3
 _CHAIN_HOOK: Final = 4
 _CHAIN_TYPE: Final = 7
 _HOOK_NUMBER: Final = 1
 _HOOK_PRIORITY: Final = 2
-_RULE_CHAIN: Final = 2
-_RULE_EXPRESSIONS: Final = 4
 _LIST_ELEMENT: Final = 1
 _EXPRESSION_NAME: Final = 1
 _EXPRESSION_DATA: Final = 2
@@ -120,7 +125,7 @@ def remove_isolation() -> None:
     with kernel_errors(f"remove the nftables table {GATEWAY_TABLE}"):
         for family in filter(_has_rule, _MATCHES):
             with suppress(FileNotFoundError):
-                _send([_encode(_DELETE_TABLE, family)])
+                _send([_encode(DELETE_TABLE, family)])
 
 
 def _choose_families() -> tuple[int, ...]:
@@ -128,7 +133,7 @@ def _choose_families() -> tuple[int, ...]:
 
 
 def _has_rule(family: int) -> bool:
-    kind, body, _ = _encode(_GET_RULES, family)
+    kind, body, _ = _encode(GET_RULES, family)
     try:
         return bool(list_objects(kind, body, NETLINK_NETFILTER))
     except OSError:  # as without nftables
@@ -137,15 +142,15 @@ def _has_rule(family: int) -> bool:
 
 def _create(family: int) -> Iterator[_Message]:
     """Yield the messages that replace the table. Adding it first lets the deletion succeed."""
-    yield _encode(_NEW_TABLE, family, flags=CREATE)
-    yield _encode(_DELETE_TABLE, family)
-    yield _encode(_NEW_TABLE, family, flags=CREATE)
+    yield _encode(NEW_TABLE, family, flags=CREATE)
+    yield _encode(DELETE_TABLE, family)
+    yield _encode(NEW_TABLE, family, flags=CREATE)
     hook = encode_attributes({_HOOK_NUMBER: _number(FORWARD), _HOOK_PRIORITY: _number(0)})
     chain = encode_attributes({_CHAIN_NAME: _CHAIN, _CHAIN_HOOK | NESTED: hook, _CHAIN_TYPE: "filter"})
-    yield _encode(_NEW_CHAIN, family, chain, CREATE)
+    yield _encode(NEW_CHAIN, family, chain, CREATE)
     expressions = b"".join(map(_match_bridge, _MATCHES[family])) + _drop()
-    rule = encode_attributes({_RULE_CHAIN: _CHAIN, _RULE_EXPRESSIONS | NESTED: expressions})
-    yield _encode(_NEW_RULE, family, rule, CREATE | APPEND)
+    rule = encode_attributes({RULE_CHAIN: _CHAIN, RULE_EXPRESSIONS | NESTED: expressions})
+    yield _encode(NEW_RULE, family, rule, CREATE | APPEND)
 
 
 def _match_bridge(key: int) -> bytes:
@@ -180,4 +185,4 @@ def _encode(kind: int, family: int, attributes: bytes = b"", flags: int = 0) -> 
 
 
 def _send(messages: list[_Message], *, commit: bool = True) -> None:
-    request_batch(NETLINK_NETFILTER, _SUBSYSTEM, messages, commit=commit)
+    request_batch(NETLINK_NETFILTER, SUBSYSTEM, messages, commit=commit)

@@ -10,7 +10,17 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
-from weave_cli.host.firewall.nftables import FAMILIES, NETLINK_NETFILTER
+from weave_cli.host.firewall.nftables import (
+    DELETE_RULE,
+    FAMILIES,
+    GET_CHAINS,
+    GET_RULES,
+    NETLINK_NETFILTER,
+    RULE_CHAIN,
+    RULE_EXPRESSIONS,
+    RULE_HANDLE,
+    SUBSYSTEM,
+)
 from weave_cli.host.netlink.links import kernel_errors
 from weave_cli.host.netlink.netlink_socket import (
     encode_attributes,
@@ -28,16 +38,9 @@ _UNKNOWN: Final = "--unknown"
 _PLAIN_DROP: Final = re.compile(r'-A (?!WEAVE)(\S+)( -m comment --comment ("[^"]*"|\S+))? -j DROP')
 
 # From linux/netfilter.h and linux/netfilter/nf_tables.h.
-_SUBSYSTEM: Final = 10
-_GET_CHAINS: Final = _SUBSYSTEM << 8 | 4
-_GET_RULES: Final = _SUBSYSTEM << 8 | 7
-_DELETE_RULE: Final = _SUBSYSTEM << 8 | 8
 _TABLE: Final = 1
 _CHAIN_NAME: Final = 3
 _CHAIN_POLICY: Final = 5
-_RULE_CHAIN: Final = 2
-_RULE_HANDLE: Final = 3
-_RULE_EXPRESSIONS: Final = 4
 _EXPRESSION_NAME: Final = 1
 _EXPRESSION_DATA: Final = 2
 _EXTENSION_NAME: Final = 1
@@ -88,25 +91,25 @@ def find_jumps(family: str, table: str, chain: str, target: str) -> list[bytes]:
 
 def delete_rules(family: str, table: str, chain: str, handles: Iterable[bytes]) -> None:
     """Delete by handle, because a rule's number changes if another program inserts one. Raises HostError."""
-    rules = (_encode(family, table, {_RULE_CHAIN: chain, _RULE_HANDLE: handle}) for handle in handles)
-    messages = [(_DELETE_RULE, rule, 0) for rule in rules]
+    rules = (_encode(family, table, {RULE_CHAIN: chain, RULE_HANDLE: handle}) for handle in handles)
+    messages = [(DELETE_RULE, rule, 0) for rule in rules]
     with kernel_errors(f"change the firewall chain {chain}"):
-        request_batch(NETLINK_NETFILTER, _SUBSYSTEM, messages, commit=True)
+        request_batch(NETLINK_NETFILTER, SUBSYSTEM, messages, commit=True)
 
 
 def _read_policy(family: str, table: str, chain: str) -> bytes | None:
-    return next((entry.get(_CHAIN_POLICY) for entry in _dump(_GET_CHAINS, family, table, chain)), None)
+    return next((entry.get(_CHAIN_POLICY) for entry in _dump(GET_CHAINS, family, table, chain)), None)
 
 
 def _read_rules(family: str, table: str, chain: str) -> Iterator[_Rule]:
-    for entry in _dump(_GET_RULES, family, table, chain):
-        expressions = (value for _, value in split_attributes(entry.get(_RULE_EXPRESSIONS, b"")))
-        yield _Rule(entry[_RULE_HANDLE], _describe_rule(map(_describe_expression, expressions)))
+    for entry in _dump(GET_RULES, family, table, chain):
+        expressions = (value for _, value in split_attributes(entry.get(RULE_EXPRESSIONS, b"")))
+        yield _Rule(entry[RULE_HANDLE], _describe_rule(map(_describe_expression, expressions)))
 
 
 def _dump(kind: int, family: str, table: str, chain: str) -> list[dict[int, bytes]]:
     """Return the attributes of one chain, or of its rules. The kernel filters only the dumps of rules."""
-    name_key = _RULE_CHAIN if kind == _GET_RULES else _CHAIN_NAME
+    name_key = RULE_CHAIN if kind == GET_RULES else _CHAIN_NAME
     with kernel_errors(f"read the firewall chain {chain}"):
         bodies = list_objects(kind, _encode(family, table, {name_key: chain}), NETLINK_NETFILTER)
     entries = (read_attributes(body[_HEADER_SIZE:]) for body in bodies)

@@ -44,7 +44,21 @@ GATEWAY_TABLE: Final = "weave-gateway"
 NETLINK_NETFILTER = 12
 NFNLGRP_NFTABLES = 7
 _NFNLGRP_NFTRACE = 9
-_GET_CHAINS: Final = 10 << 8 | 4  # NFNL_SUBSYS_NFTABLES, NFT_MSG_GETCHAIN
+SUBSYSTEM: Final = 10
+# From `enum nf_tables_msg_types`.
+NEW_TABLE: Final = SUBSYSTEM << 8
+DELETE_TABLE: Final = SUBSYSTEM << 8 | 2
+NEW_CHAIN: Final = SUBSYSTEM << 8 | 3
+GET_CHAINS: Final = SUBSYSTEM << 8 | 4
+NEW_RULE: Final = SUBSYSTEM << 8 | 6
+GET_RULES: Final = SUBSYSTEM << 8 | 7
+DELETE_RULE: Final = SUBSYSTEM << 8 | 8
+END_OF_TRANSACTION: Final = SUBSYSTEM << 8 | 15
+# From `enum nft_rule_attributes`.
+RULE_TABLE: Final = 1
+RULE_CHAIN: Final = 2
+RULE_HANDLE: Final = 3
+RULE_EXPRESSIONS: Final = 4
 # From `enum nft_chain_attributes` and `enum nft_hook_attributes`.
 _CHAIN_TABLE = 1
 _CHAIN_NAME = 3
@@ -106,7 +120,7 @@ def list_chain_names(family: str, table: str) -> list[str]:
 def _read_chains() -> Iterator[BaseChain]:
     """Yield all chains, including those without a hook. Raises HostError."""
     try:
-        bodies = list_objects(_GET_CHAINS, bytes(4), NETLINK_NETFILTER)
+        bodies = list_objects(GET_CHAINS, bytes(4), NETLINK_NETFILTER)
     except OSError as error:
         if error.errno in _NO_NFTABLES:
             return
