@@ -295,6 +295,24 @@ def test_observations_run_one_at_a_time_and_periodically():
     ]
 
 
+def test_an_address_is_released_if_its_interface_disappears_just_after_the_removal():
+    core = Core(serves_docker=False)
+    owned = {ATTACHED: [CIDR]}
+    assert (
+        core.finish(*core.do("on_event", "destroy", ATTACHED), Usage(owned=owned, running={ATTACHED})) == []
+    )
+    (release,) = core.finish(*core.wake(1), Usage(owned=owned))
+    assert (type(release), release.key) == (Release, Key(CIDR.address, ATTACHED))
+
+
+def test_an_interface_that_a_sidecar_keeps_is_left_to_the_periodic_observation():
+    core = Core(serves_docker=False)
+    usage = Usage(owned={ATTACHED: [CIDR]}, running={ATTACHED})
+    core.finish(*core.do("on_event", "destroy", ATTACHED), usage)
+    assert core.finish(*core.wake(1), usage) == []
+    assert core.controller.next_wake() is None
+
+
 def test_a_failed_observation_is_followed_by_a_resync():
     core = Core(serves_docker=False)
     assert core.finish(*core.do("on_event", "destroy", "web"), _FAILED) == []

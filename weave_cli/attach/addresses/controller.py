@@ -79,6 +79,8 @@ class AddressController:
         self._wake_at = now
         self._foreign: set[str] = set()
         """The containers that were on none of our networks when last observed. Most events skip them."""
+        self._removed: set[str] = set()
+        """The containers that have not been observed since their removal."""
 
     # Docker's calls
 
@@ -124,8 +126,11 @@ class AddressController:
             for entry in attached:  # it may have run too briefly to be observed
                 entry.unused_since = None
                 self._table.touch(entry.key)
-            if attached or action != "start":
-                self._usage.add(container, now if action == "destroy" else now + _EXIT_DELAY_S)
+            if action == "destroy":
+                self._removed.add(container)
+                self._usage.add(container, now)
+            elif attached or action == "die":
+                self._usage.add(container, now + _EXIT_DELAY_S)
         self.on_wake(now)
 
     def resync(self, now: float) -> None:
@@ -178,6 +183,8 @@ class AddressController:
             self._foreign |= foreign - self._containers.changed
 
     def _on_usage(self, read: Read, outcome: Outcome) -> None:
+        removed = (self._removed & read.changed) - self._usage.changed
+        self._removed -= removed
         if isinstance(outcome.result, WeaveError):
             for entry in self._table:
                 entry.unused_since = None
@@ -187,6 +194,9 @@ class AddressController:
         )
         comparison.apply(includes_docker=self._serves_docker, outdated=outcome.changed)
         self._usage.read_all_by(min(comparison.deadlines, default=math.inf))
+        # The kernel may delete a container's interface only a moment after Docker has reported the removal.
+        for container in removed.intersection(outcome.result.running):
+            self._usage.add(container, outcome.now + _EXIT_DELAY_S)
         self._calls.actions.extend(map(OwnerRestored, comparison.restored))
 
     # Making the router agree with the table
