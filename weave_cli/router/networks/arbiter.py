@@ -5,6 +5,10 @@ host holds its previous definition until it has chosen one of the outcomes below
 
 A removal is undone if a host uses the network. A redefinition is undone if only the old definition is in use,
 and the new one adds no restriction.
+
+Of two networks that were created independently, the one with running containers on more hosts wins, then the
+one with stopped containers on more hosts. In a tie, the newer one wins if both are unused or if it adds a
+restriction. A removal does not affect a network that the removing host has never heard of.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""The subset of Go's text/template that `weave report --format` accepts."""
+"""The subset of Go's text/template that `weave report --format` accepts. It must match Go exactly."""
