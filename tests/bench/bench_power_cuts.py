@@ -28,9 +28,10 @@ def _fill(host: LabHost, count: int, network: str) -> None:
 
 def _measure(host: LabHost, count: int, bridge: Figures | None = None) -> Figures:
     figures = {}
+    # In the other order, the plugin would wait for endpoints that the power cut has left in its journal.
     for name, down, up in (
-        ("power cut", host.power_off, host.boot),
         ("engine restart", host.stop_engine, host.start_engine),
+        ("power cut", host.power_off, host.boot),
     ):
         before = list_addresses(host)
         seconds, running = time_restart(host, count, down, up)

@@ -107,13 +107,17 @@ def read_docker_ages(processes: str) -> Iterator[float]:
 
 async def drain_endpoints(
     journal: Journal, is_ending: _Check, is_still_ending: _Check, *, limit_s: float = _LIMIT_S
-) -> None:
-    """If Docker is shutting down, wait until it has deleted the endpoints of all containers."""
+) -> bool:
+    """If Docker is shutting down, wait until it has deleted the endpoints of all containers.
+
+    Returns whether the wait was given up during a shutdown. Then no other wait can help, although Docker may
+    seem to be up: its event stream can stay open, and systemd still accepts connections to its socket.
+    """
     try:
         remaining = journal.list_endpoints(is_gone=False)
         has_attached = any(name.startswith(HOST_LINK_PREFIX) for name in _list_devices())
         if not (remaining or has_attached) or not await is_ending():
-            return
+            return False
         if has_attached:  # they have no endpoints, but the registrar must tell the router that they stop
             await asyncio.sleep(_SIGNALS_S)
         log.info("Docker is shutting down: waiting for endpoints to be deleted (%d left)", len(remaining))
@@ -123,8 +127,10 @@ async def drain_endpoints(
         await asyncio.sleep(_LAST_RELEASE_S)
         if remaining := journal.list_endpoints(is_gone=False):
             log.warning("timed out waiting for endpoints to be deleted (%d left)", len(remaining))
+            return await is_still_ending()
     except StoreError as error:
         log.error("%s", error)
+    return False
 
 
 async def _wait_for_deletions(journal: Journal, is_still_ending: _Check) -> None:

@@ -157,7 +157,7 @@ class Plugin:
             final_tasks = Tasks("cannot record the settings of the containers")
             saving = final_tasks.start(save_fingerprints(self._docker, self._journal, self._drivers))
             self._tasks.add(saving)
-            await asyncio.gather(
+            _, has_given_up = await asyncio.gather(
                 asyncio.wait([saving], timeout=_FINGERPRINTS_WAIT_S),
                 drain_endpoints(
                     self._journal,
@@ -165,7 +165,7 @@ class Plugin:
                     partial(is_docker_still_ending, self._settings),
                 ),
             )
-            if self._is_container and self._docker.away_s() == 0:
+            if self._is_container and self._docker.away_s() == 0 and not has_given_up:
                 await outlast_stopping_containers(self._journal, self._stopping.is_stop_in_progress)
             await self._joins.wait_for_pending()
         finally:

@@ -63,6 +63,20 @@ def test_a_stale_endpoint_adds_no_wait_after_a_slow_container(host):
     assert not host.plugin.is_running
 
 
+def test_a_stale_endpoint_causes_no_wait_for_a_docker_whose_socket_stays_open(host, mocker):
+    """Docker 29 keeps its event stream during a shutdown, and systemd keeps accepting connections."""
+    host.launch()
+    for name in ("web", "stale"):
+        host.docker.run(name)
+    host.engine.forget(host.engine.containers["stale"])
+    host.server.is_ready.clear()
+    mocker.patch("weave_cli.plugin.shutdown.is_docker_reachable", return_value=False)  # it uses real time
+    host.plugin.terminate()
+    host.complete(host.engine.stop(host.engine.containers["web"]))
+    host.wait(20)
+    assert not host.plugin.is_running
+
+
 def test_the_plugin_outlasts_a_container_that_is_stopped_with_it(host):
     host.launch()
     host.docker.run("web")
