@@ -71,6 +71,7 @@ def test_a_stale_endpoint_causes_no_wait_for_a_docker_whose_socket_stays_open(ho
     host.engine.forget(host.engine.containers["stale"])
     host.server.is_ready.clear()
     mocker.patch("weave_cli.plugin.shutdown.is_docker_reachable", return_value=False)  # it uses real time
+    host.engine.report("container", "kill", "the plugin's container")
     host.plugin.terminate()
     host.complete(host.engine.stop(host.engine.containers["web"]))
     host.wait(20)
