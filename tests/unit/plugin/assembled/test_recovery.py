@@ -1,5 +1,6 @@
 """The plugin starts containers that failed without it, and repairs what crashes leave behind."""
 
+import asyncio
 import json
 
 import pytest
@@ -65,6 +66,42 @@ def test_the_oldest_container_is_started_first(host):
     host.engine.on_start = lambda container: started.append(container.name)
     host.start_plugin()
     assert started == names
+
+
+@pytest.mark.parametrize(
+    ("version", "has_backup", "expected"),
+    [("29.0.0", False, ["db", "web"]), ("29.0.0", True, ["db"]), ("28.5.2", False, ["db"])],
+)
+def test_a_slow_start_delays_the_next_only_if_addresses_depend_on_the_order(
+    host, version, has_backup, expected
+):
+    names = ["db", "app", "web"]
+    host.engine.info["ServerVersion"] = version
+    host.launch()
+    for name in names:
+        host.docker.run(name, restart="always")
+    host.wait(1)
+    if has_backup:
+        host.docker.stop("web")
+        host.docker.call("POST", "/containers/web/rename?name=web-old")
+        host.docker.run("web", restart="always")
+        host.wait(1)
+    addresses = [host.docker.address(name) for name in names]
+    host.docker.stop(*names)
+    host.plugin.stop()
+    fail_to_start(host, *names)
+    start = host.engine.start
+
+    async def start_slowly(container):
+        await asyncio.sleep(5 if container.name == "app" else 0)
+        await start(container)
+
+    host.engine.start = start_slowly
+    host.start_plugin()
+    host.wait(1)
+    assert list_running(host) == expected
+    host.wait(10)
+    assert [host.docker.address(name) for name in names] == addresses
 
 
 @pytest.mark.acts("restart a container on a recreated network")
