@@ -1,24 +1,38 @@
 """Duration of `docker run` on the weave network, compared with a Docker bridge network.
 
-    python -m tests.bench.bench_run
+    python -m tests.bench.bench_run [--engine VERSION] [--beside CONTAINERS]
 
 On a plugin's network, unless it is `--internal`, Docker gives each container a second endpoint on
 docker_gwbridge for outbound traffic. The kernel also waits 13-20 ms whenever a device changes namespace. The
 second baseline is therefore a no-op plugin with pre-created devices: no plugin whose devices Docker moves can
 be faster. The same plugin without devices shows the cost of the second endpoint and of Docker's plugin calls.
 The last row is the time that our plugin spends on all calls for one container.
+
+`--beside` instead times `docker run -d` on a created network after an encrypted launch, while that many
+containers run there.
 """
 
 from __future__ import annotations
 
+import argparse
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
 from typing import Final
 
 from tests.bench.docker_hosts import REPOSITORY, Hosts, on_new_hosts, time_on
-from tests.bench.measure import BenchError, Row, alternate, paired_difference, run_benchmark, spread
+from tests.bench.measure import (
+    BenchError,
+    Row,
+    alternate,
+    paired_difference,
+    paired_ratio,
+    run_benchmark,
+    spread,
+)
+from tests.lab import engines
 from tests.lab.hosts import LabHost
 
 _PAIRS: Final = 10
@@ -33,6 +47,10 @@ _NETWORKS: Final = {
     "bare": "bench-bare",
 }
 _IDLE_SUBNET: Final = "10.99.0.0/16"
+_DETACHED_RUNS: Final = 25
+_MAX_DETACHED_RATIO: Final = 1.1
+#: Keeps the work that follows a removal out of the next start.
+_SETTLE_S: Final = 1.2
 
 
 def collect(hosts: Hosts) -> list[Row]:
@@ -88,6 +106,42 @@ def collect(hosts: Hosts) -> list[Row]:
     ]
 
 
+def collect_detached(hosts: Hosts, *, beside: int) -> list[Row]:
+    """Measure `docker run -d` on a host that already runs containers."""
+    host, _ = hosts
+    run = "docker run -d --init --net={} --name={} busybox sleep 1d"
+    host.run("weave launch --encrypt && weave network create --subnet 10.48.0.0/22 shop", timeout=300)
+    host.run("docker network create bench-bridge")
+    host.run(f"seq {beside} | xargs -P4 -I@ {run.format('shop', 'other@')}", timeout=1800)
+
+    def time_start(network: str) -> float:
+        time.sleep(_SETTLE_S)
+        duration_ms = time_on(host, run.format(network, "bench"))
+        host.run("docker rm -f bench")
+        return duration_ms
+
+    networks = {"weave": "shop", "bridge": _NETWORKS["bridge"], "idle": _NETWORKS["idle"]}
+    with _idle_network(host, pairs=_DETACHED_RUNS):
+        runs = {name: partial(time_start, network) for name, network in networks.items()}
+        samples = alternate(_DETACHED_RUNS, **runs)
+    ratio = paired_ratio(samples["weave"], samples["idle"])
+    return [
+        Row(
+            measure=f"docker run -d beside {beside} containers",
+            value=spread(samples["weave"], "ms"),
+            baseline=f"bridge network {spread(samples['bridge'], 'ms')}",
+            compared=f"{paired_ratio(samples['weave'], samples['bridge']):.2f} x",
+        ),
+        Row(
+            measure="  compared with the idle plugin",
+            value=f"{ratio:.2f} x",
+            baseline=f"idle plugin {spread(samples['idle'], 'ms')}",
+            target=f"<= {_MAX_DETACHED_RATIO} x",
+            is_met=ratio <= _MAX_DETACHED_RATIO,
+        ),
+    ]
+
+
 @contextmanager
 def _idle_network(host: LabHost, *, pairs: int) -> Iterator[None]:
     """Create the no-op plugin's networks, bench-idle and bench-bare. The weave bridge must exist."""
@@ -107,5 +161,14 @@ def _idle_network(host: LabHost, *, pairs: int) -> Iterator[None]:
         host.sh(f"kill {pid} && tail --pid={pid} -f /dev/null", timeout=30)
 
 
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--engine", default=engines.INSTALLED)
+    parser.add_argument("--beside", type=int, metavar="CONTAINERS")
+    arguments = parser.parse_args()
+    benchmark = partial(collect_detached, beside=arguments.beside) if arguments.beside else collect
+    run_benchmark(partial(on_new_hosts, benchmark, engine=arguments.engine))
+
+
 if __name__ == "__main__":
-    run_benchmark(partial(on_new_hosts, collect))
+    main()
