@@ -109,15 +109,15 @@ def collect(hosts: Hosts) -> list[Row]:
 def collect_detached(hosts: Hosts, *, beside: int) -> list[Row]:
     """Measure `docker run -d` on a host that already runs containers."""
     host, _ = hosts
-    run = "docker run -d --init --net={} --name={} busybox sleep 1d"
+    run = "docker run -d --init --net={} busybox sleep 1d"
     host.run("weave launch --encrypt && weave network create --subnet 10.48.0.0/22 shop", timeout=300)
     host.run("docker network create bench-bridge")
-    host.run(f"seq {beside} | xargs -P4 -I@ {run.format('shop', 'other@')}", timeout=1800)
+    host.run(f"seq {beside} | xargs -P4 -I@ {run.format('shop')}", timeout=1800)
 
     def time_start(network: str) -> float:
         time.sleep(_SETTLE_S)
-        duration_ms = time_on(host, run.format(network, "bench"))
-        host.run("docker rm -f bench")
+        duration_ms = time_on(host, run.format(network))
+        host.run("docker rm -f $(docker ps -lq)")
         return duration_ms
 
     networks = {"weave": "shop", "bridge": _NETWORKS["bridge"], "idle": _NETWORKS["idle"]}
