@@ -165,6 +165,7 @@ def test_users_cannot_forge_frames(machines, shop):
     assert "0a:00:00:00:00:01" not in two.run("bridge fdb show")
 
 
+@pytest.mark.night
 def test_the_routed_wireguard_of_the_benchmark_works_next_to_weave(machines, shop):
     one, two = machines
     run_on_all(machines, "ufw allow 51820/udp")
