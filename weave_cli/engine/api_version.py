@@ -13,7 +13,7 @@ from typing import Final
 from weave_cli.base.settings import Settings, is_older
 
 VERSION_HEADER: Final = "Api-Version"
-#: That of Docker 28.5, the newest engine in the lab. Docker removes fields from new versions.
+#: That of Docker 28.5, the newest engine in CI. Docker removes fields from new versions.
 NEWEST_TESTED: Final = "1.51"
 #: Docker 25 to 29 accept it.
 _GUESS: Final = "1.44"
