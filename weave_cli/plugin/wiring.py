@@ -278,8 +278,6 @@ class Plugin:
         return not excluding and await self._foreign.is_in_use(address)
 
     async def _wait_until_connected(self, container_id: str, waiting: Collection[str]) -> None:
-        if not self._starts.needs_turns:
-            return
         known = self._addresses.table.containers.get(container_id, ())
         with self._starts.expect(container_id, waiting):
             await self._endpoints.wait_for_new(max(1, len(known)))

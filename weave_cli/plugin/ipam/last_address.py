@@ -90,13 +90,6 @@ class StartGuesser:
         #: Addresses that were chosen without probing, by the container that they were meant for.
         self._assumed: dict[str, set[int]] = {}
         self._may_assume = True
-        self._gets_names = False
-
-    @property
-    def needs_turns(self) -> bool:
-        """Whether containers keep their addresses only if the plugin connects them one at a time."""
-        shares_address = any(last.yielded_to for last in self._table.list_container_addresses())
-        return shares_address or not self._gets_names
 
     @contextmanager
     def expect(self, container_id: str, waiting: Collection[str] = ()) -> Iterator[None]:
@@ -129,7 +122,6 @@ class StartGuesser:
         name: of the container, if Docker sent it. Raises UsageError to defer the start: the plugin then
         starts the container itself.
         """
-        self._gets_names = bool(name)
         if name:
             container = await self._find_by_name(name) if self._list_candidates(pool) else None
             candidates = self._list_candidates(pool)

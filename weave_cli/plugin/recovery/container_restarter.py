@@ -1,6 +1,7 @@
 """Restarts containers that Docker could not start because the plugin or the router was not up yet.
 
-Where their last addresses depend on it, only one at a time requests an address (see ipam/last_address.py).
+They get their last addresses, because only one at a time requests an address (see ipam/last_address.py).
+Docker 29 does not need that for addresses, but parallel starts would let an app overtake its database.
 Containers that a user stopped stay stopped, and so do those without a restart policy unless their start has
 just failed (see failure_times.py). Containers that failed because they need one of these follow it. The check
 runs whenever Docker or the router returns, and several times after that, because Docker keeps failing to
@@ -50,7 +51,7 @@ class ContainerRestarter:
         """Create a restarter, which is idle until it is woken.
 
         wait_until_connected: takes a container ID and the IDs of the containers queued after it, and
-        returns when the next one may start.
+        returns when that container is on its networks.
         """
         self._docker = docker
         self._monitor = monitor

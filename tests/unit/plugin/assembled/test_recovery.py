@@ -68,25 +68,12 @@ def test_the_oldest_container_is_started_first(host):
     assert started == names
 
 
-@pytest.mark.parametrize(
-    ("version", "has_backup", "expected"),
-    [("29.0.0", False, ["db", "web"]), ("29.0.0", True, ["db"]), ("28.5.2", False, ["db"])],
-)
-def test_a_slow_start_delays_the_next_only_if_addresses_depend_on_the_order(
-    host, version, has_backup, expected
-):
+def test_a_slow_start_is_not_overtaken_on_docker_29(host):
     names = ["db", "app", "web"]
-    host.engine.info["ServerVersion"] = version
+    host.engine.info["ServerVersion"] = "29.0.0"
     host.launch()
     for name in names:
         host.docker.run(name, restart="always")
-    host.wait(1)
-    if has_backup:
-        host.docker.stop("web")
-        host.docker.call("POST", "/containers/web/rename?name=web-old")
-        host.docker.run("web", restart="always")
-        host.wait(1)
-    addresses = [host.docker.address(name) for name in names]
     host.docker.stop(*names)
     host.plugin.stop()
     fail_to_start(host, *names)
@@ -99,9 +86,9 @@ def test_a_slow_start_delays_the_next_only_if_addresses_depend_on_the_order(
     host.engine.start = start_slowly
     host.start_plugin()
     host.wait(1)
-    assert list_running(host) == expected
+    assert list_running(host) == ["db"]
     host.wait(10)
-    assert [host.docker.address(name) for name in names] == addresses
+    assert sorted(list_running(host)) == sorted(names)
 
 
 @pytest.mark.acts("restart a container on a recreated network")
