@@ -301,5 +301,6 @@ def _read_status(response: requests.Response) -> int:
     except (requests.RequestException, ValueError, KeyError) as error:
         raise HelperConnectionError(
             "Docker closed the connection while a command was running in its helper container",
-            hint="Check what the command has done, then try again.",
+            hint="That also happens if the command stops the API proxy that you connect through. "
+            "Check what the command has done, then try again.",
         ) from error
