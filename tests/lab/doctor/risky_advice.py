@@ -153,6 +153,7 @@ IN_OTHER_TESTS = (
         "test_docker_isolates_the_containers_of_a_host_that_filters_all_bridges",
         "host/firewall/guest_bridges.py open",
     ),
+    ("lab/launch/test_stops.py", "test_no_call_fails_while_the_plugin_restarts", "guides/reboots.md engine"),
     ("lab/doctor/test_fixes.py", "test_bridges", "lifecycle/operations/gateway_bridge.py restart"),
     (
         "lab/doctor/test_host_fixes.py",

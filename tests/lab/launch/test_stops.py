@@ -56,6 +56,10 @@ def test_no_call_fails_while_the_plugin_restarts(spare_host):
     run(host, "weave install-service")
     restart_under_load(host, "systemctl restart weave-plugin")
 
+    host.run("systemctl stop docker.socket docker", timeout=120)  # as in the guide to reboots
+    assert host.sh("weave ps").status != 0
+    assert host.sh("systemctl is-active docker").stdout == "inactive\n"
+
 
 def test_docker_never_waits_for_the_plugin_after_a_slow_container(host):
     run(host, "weave launch --proxy=false")
