@@ -37,6 +37,8 @@ _OUTAGES: Final[Mapping[Part, re.Pattern[str]]] = {
         r"context canceled|error reading from server: |grpc: the client connection is closing",
         r"containerd\.sock: ",
         r"unexpected EOF|read: connection reset by peer|write: broken pipe",
+        # `docker cp` says this whenever it cannot examine the destination.
+        r'destination "\w+:/tmp" must be a directory',
         # The engine stops all containers when it ends, or else when it starts again.
         r"[Cc]ontainer \S+ (is not running|died|is restarting)",
         r"[a-e]\d+ container is not running",

@@ -52,6 +52,11 @@ CAUSES = [
     (NO_PROXY, f"{RUN_PROXIED}\n& {kill(1, 'weaveproxy')}", f"{RUN_PROXIED}\n& {kill(3, 'weaveproxy')}"),
     ("network weave not found", f"{RUN}\n& host1$ weave stop", f"{RUN}\n& host1! reboot"),
     (NO_ENGINE, f"{RUN}\n& host1! reboot", f"{RUN}\n& host2! reboot"),
+    (
+        'destination "a1:/tmp" must be a directory',
+        "host1$ sleep 3 | docker cp - a1:/tmp\n& host1! kill-engine",
+        "host1$ sleep 3 | docker cp - a1:/tmp\n& host2! kill-engine",
+    ),
     (UNREACHABLE, f"host2! isolate\n{RUN_FIXED}", f"host3! isolate\n{RUN_FIXED}"),
     (UNREACHABLE, f"host1! isolate\n{RUN_FIXED}", f"host1! isolate\nhost1! heal\n{RUN_FIXED}"),
     (UNREACHABLE, f"{RUN_FIXED}\n& {kill(2, 'weave')}", f"{RUN_FIXED}\n& {kill(2, 'weaveplugin')}"),
