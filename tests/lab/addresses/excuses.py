@@ -126,6 +126,8 @@ class Circumstances:
     """The hosts that were cut off from the others for any part of the round."""
     returning: Collection[int]
     """The hosts that were absent until just before the round."""
+    missed_stops: Collection[tuple[str, str]]
+    """The names of a host and of a network that it may wrongly report as used."""
 
     @property
     def absent(self) -> set[int]:
@@ -285,6 +287,8 @@ def _is_network_in_use(step: Step, error: str, circumstances: Circumstances) -> 
     users = {other.host for other in circumstances.steps if other.network == match[1] and other.container}
     for number, host in enumerate(circumstances.before, start=1):
         if any(endpoint.network == match[1] for each in host.containers for endpoint in each.endpoints):
+            users.add(number)
+        if (host.name, match[1]) in circumstances.missed_stops:
             users.add(number)
     return all(_are_apart(step.host, [host], circumstances.absent) for host in _list_hosts(match[2]) - users)
 

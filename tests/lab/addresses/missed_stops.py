@@ -1,4 +1,4 @@
-"""Excuses a refusal of `weave network rm` that docs/reference/networks.md allows.
+"""Tracks the cause of a wrong refusal of `weave network rm` that docs/reference/networks.md allows.
 
 A plugin that stops together with a network's last container misses its end, and reports the network as used
 for up to two minutes.
@@ -6,7 +6,6 @@ for up to two minutes.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from typing import Final
 
@@ -15,7 +14,6 @@ from tests.lab.addresses.random_steps import Part, Round
 
 #: The two minutes are two reconciliations, which take only 24 s in the random steps.
 _NOTICED_AFTER_S: Final = 40.0
-_REFUSAL: Final = re.compile(r"network (\S+) has containers on (.+)")
 
 
 class MissedStops:
@@ -34,13 +32,9 @@ class MissedStops:
             for network in _list_used_networks(host):
                 self._missed_at.pop((host.name, network), None)
 
-    def excuses(self, error: str, now: float) -> bool:
-        """Whether the error names only hosts whose plugin may have missed a stop on that network."""
-        if not (refusal := _REFUSAL.search(error)):
-            return False
-        network, hosts = refusal.groups()
-        recent = {key for key, missed_at in self._missed_at.items() if now - missed_at < _NOTICED_AFTER_S}
-        return all((host, network) in recent for host in hosts.split(", "))
+    def list_recent(self, now: float) -> set[tuple[str, str]]:
+        """Each host whose plugin may still report a network as used, with that network."""
+        return {key for key, missed_at in self._missed_at.items() if now - missed_at < _NOTICED_AFTER_S}
 
 
 def _list_used_networks(host: Host) -> set[str]:

@@ -143,14 +143,18 @@ class Runner:
         self._check_logs(steps)
         self._missed_stops.note_round(others, before, self.seen, time.monotonic())
         circumstances = Circumstances(
-            steps=steps, before=before, after=self.seen, cut=cut | self._cut, returning=returning
+            steps=steps,
+            before=before,
+            after=self.seen,
+            cut=cut | self._cut,
+            returning=returning,
+            missed_stops=self._missed_stops.list_recent(began),
         )
         self._absent_at |= dict.fromkeys(circumstances.absent, time.monotonic())
         if refusals := [
             f"refused without a reason: {step}\n{error}"
             for step, error in zip(others, errors, strict=True)
-            if error
-            and not (is_excused(step, error, circumstances) or self._missed_stops.excuses(error, began))
+            if error and not is_excused(step, error, circumstances)
         ]:
             raise AssertionError(self._explain(refusals))
         if stall:

@@ -7,28 +7,25 @@ from tests.lab.addresses.random_steps import parse_rounds
 from tests.unit.lab.sample_hosts import DB, make_host
 
 _RUN = "docker run -d --init --rm --name x1 --net wiki busybox sleep 1d"
-_REFUSAL = "network weave has containers on host1"
+_WEAVE = ("host1", "weave")
 
 
 @pytest.mark.parametrize(
-    ("step", "error", "later_s", "is_excused"),
+    ("step", "later_s", "expected"),
     [
-        ("host1! kill-engine", _REFUSAL, 39, True),
-        ("host1! kill-engine", _REFUSAL, 41, False),
-        ("host1! kill-engine", f"{_REFUSAL}, host2", 1, False),
-        ("host1! kill-engine", "network wiki has containers on host1", 1, False),
-        ("host1! kill-engine", "there is no network weave", 1, False),
-        (f"host1! kill-engine\n& host1$ {_RUN}", "network wiki has containers on host1", 1, True),
-        ("host2! kill-engine", _REFUSAL, 1, False),
-        ("host1! isolate", _REFUSAL, 1, False),
-        ("host1$ docker rm -f a1", _REFUSAL, 1, False),
+        ("host1! kill-engine", 39, {_WEAVE}),
+        ("host1! kill-engine", 41, set()),
+        (f"host1! kill-engine\n& host1$ {_RUN}", 1, {_WEAVE, ("host1", "wiki")}),
+        ("host2! kill-engine", 1, set()),
+        ("host1! isolate", 1, set()),
+        ("host1$ docker rm -f a1", 1, set()),
     ],
 )
-def test_refusal_after_the_last_container_has_gone(step, error, later_s, is_excused):
+def test_the_last_container_has_gone(step, later_s, expected):
     stops = MissedStops()
     (steps,) = parse_rounds(step)
     stops.note_round(steps, [make_host(1, DB), make_host(2)], [make_host(1), make_host(2)], now=0)
-    assert stops.excuses(error, later_s) == is_excused
+    assert stops.list_recent(later_s) == expected
 
 
 def test_a_new_container_ends_the_excuse():
@@ -36,4 +33,4 @@ def test_a_new_container_ends_the_excuse():
     kill, start = parse_rounds("host1! kill-engine\nhost1$ docker start a1")
     stops.note_round(kill, [make_host(1, DB)], [make_host(1)], now=0)
     stops.note_round(start, [make_host(1)], [make_host(1, DB)], now=1)
-    assert not stops.excuses(_REFUSAL, 2)
+    assert not stops.list_recent(2)

@@ -44,6 +44,8 @@ def assert_refusal_fails(steps, error, hosts=None):
         ScriptedLab(hosts or make_hosts(DB)).play(steps, error)
 
 
+RUN_ON_THIRD = RUN_ON_BLOG.replace("1", "3")
+REMOVE_IN_USE = f"{REMOVE}\n& {RUN_ON_BLOG.replace('1', '2')}"
 #: An error, steps that explain it, and similar steps that do not.
 CAUSES = [
     (NO_ROUTER, f"{RUN}\n& {kill(1, 'weave')}", f"{RUN}\n& {kill(3, 'weave')}"),
@@ -80,8 +82,13 @@ CAUSES = [
     ),
     (
         "network blog has containers on host2",
-        f"{REMOVE}\n& {RUN_ON_BLOG.replace('1', '2')}",
-        f"{REMOVE}\n& {RUN_ON_BLOG.replace('1', '3')}",
+        REMOVE_IN_USE,
+        f"{REMOVE}\n& {RUN_ON_THIRD}",
+    ),
+    (
+        "network blog has containers on host2, host3",
+        f"{RUN_ON_THIRD}\n& host3! restart-engine\n{REMOVE_IN_USE}",
+        f"{RUN_ON_THIRD}\n& host1! restart-engine\n{REMOVE_IN_USE}",
     ),
     ("subnet 10.48.0.0/27 overlaps with 10.48.0.16/28 of another network", WIDEN, RECREATE),
 ]
