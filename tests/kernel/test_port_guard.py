@@ -158,10 +158,12 @@ def test_link_local_frames_do_not_cross_hosts(router: Callable[[], Router]) -> N
     assert probe_frames(sender, Namespace.named(two.host.namespace), LINK_LOCAL_MACS[1:]) == set()
     assert not one.host.run("tc filter show dev weave-vxlan egress"), "a filter would slow down every frame"
     os.kill(one.pid, signal.SIGSTOP)  # or it could restore the entry before the probe
-    one.host.run(f"bridge fdb del {LINK_LOCAL_MACS[14].hex(':')} dev weave-vxlan self")
+    mac = LINK_LOCAL_MACS[14].hex(":")
+    one.host.run(f"bridge fdb del {mac} dev weave-vxlan self")
     assert probe_frames(sender, Namespace.named(two.host.namespace), LINK_LOCAL_MACS[1:])
     os.kill(one.pid, signal.SIGCONT)
-    eventually(lambda: "restored the forwarding entries of weave-vxlan" in one.log(), one.log)
+    # The log may not show it: an update that became due during the pause restores the entry silently.
+    eventually(lambda: mac in one.host.run("bridge fdb show dev weave-vxlan"), one.log)
     assert probe_frames(sender, Namespace.named(two.host.namespace), LINK_LOCAL_MACS[1:]) == set()
     assert read_port(two.host, "weave-tap")["group_fwd_mask"] == "0xfffd"
     assert_stays_out(near, two.host)
