@@ -293,13 +293,15 @@ class LabHost:
         """Collect diagnostics for a failed test."""
         if not self.is_on:
             return "switched off"
+        log = self._box.disk / "dockerd.log"
         commands = (
             "docker ps -a",
             "docker logs --tail 40 weave",
             "docker logs --tail 40 weaveplugin",
             "weave status connections",
             "weave status dns",
-            "tail -n 15 " + str(self._box.disk / "dockerd.log"),
+            f"tail -n 15 {log}",
+            f"grep 'error getting capability' {log}",  # the driver is then unusable until Docker restarts
         )
         return "\n".join(str(self.sh(f"timeout 10 {command}")) for command in commands)
 
