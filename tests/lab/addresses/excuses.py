@@ -285,9 +285,8 @@ def _is_network_in_use(step: Step, error: str, circumstances: Circumstances) -> 
     if not match or match[1] != step.removed_network:
         return False
     users = {other.host for other in circumstances.steps if other.network == match[1] and other.container}
+    users |= _list_users(match[1], circumstances)
     for number, host in enumerate(circumstances.before, start=1):
-        if any(endpoint.network == match[1] for each in host.containers for endpoint in each.endpoints):
-            users.add(number)
         if (host.name, match[1]) in circumstances.missed_stops:
             users.add(number)
     return all(_are_apart(step.host, [host], circumstances.absent) for host in _list_hosts(match[2]) - users)
@@ -322,7 +321,21 @@ def _is_subnet_taken(step: Step, error: str, circumstances: Circumstances) -> bo
 def _may_return(name: str, step: Step, circumstances: Circumstances) -> bool:
     """Whether the network may exist although the step's host has not had it, or has just removed it."""
     is_used = any(name in other.networks for other in circumstances.list_others(step))
-    return is_used or _is_in_flux(name, step, circumstances)
+    # A host that comes back undoes the removal of a network that it uses.
+    coming_back = {*circumstances.absent, *circumstances.returning}
+    is_restored = not _is_partitioned(circumstances) and any(
+        _are_apart(step.host, [user], coming_back) for user in _list_users(name, circumstances)
+    )
+    return is_used or is_restored or _is_in_flux(name, step, circumstances)
+
+
+def _list_users(name: str, circumstances: Circumstances) -> set[int]:
+    """The hosts that had running containers on the network before the round."""
+    return {
+        number
+        for number, host in enumerate(circumstances.before, start=1)
+        if any(endpoint.network == name for each in host.containers for endpoint in each.endpoints)
+    }
 
 
 _EXCUSES: Final = (

@@ -114,6 +114,15 @@ def test_an_address_is_in_use_if_its_counterpart_is():
     assert_refusal_fails(steps, error)
 
 
+def test_only_a_user_that_was_away_may_undo_a_removal():
+    web = running("b1", "10.48.0.3")
+    hosts = make_hosts(replace(web, endpoints=(replace(web.endpoints[0], network="blog"),)))
+    recreate, error = RECREATE.replace("host1", "host3"), "network blog already exists in the mesh"
+    ScriptedLab(hosts).play(f"{recreate}\n& {kill(1, 'weave')}", error)
+    assert_refusal_fails(f"{recreate}\n& {kill(2, 'weave')}", error, hosts)
+    assert_refusal_fails(f"host1! isolate\n{recreate}", error, hosts)
+
+
 def test_a_problem_excuses_only_its_own_network():
     error = "this host has an outdated definition of network blog: 'weave doctor' shows how to replace it"
     ScriptedLab(make_hosts(troubled_networks=frozenset({"blog"}))).play(RUN_ON_BLOG, error)
