@@ -12,8 +12,8 @@ from typing import Final
 from tests.lab.addresses.consistency import Host
 from tests.lab.addresses.random_steps import Part, Round
 
-#: The two minutes are two reconciliations, which take only 24 s in the random steps.
-_NOTICED_AFTER_S: Final = 40.0
+#: The router's own check ends it, so the lab's faster reconciliation in the plugin does not help.
+_NOTICED_AFTER_S: Final = 120.0
 
 
 class MissedStops:
@@ -22,6 +22,10 @@ class MissedStops:
         """By host and network."""
 
     def note_round(self, steps: Round, before: Sequence[Host], after: Sequence[Host], now: float) -> None:
+        restarted = {before[step.host - 1].name for step in steps if Part.ROUTER in step.stops}
+        for name, network in self.list_recent(now):
+            if name in restarted:  # its wait begins again
+                self._missed_at[name, network] = now
         for step in steps:
             if Part.PLUGIN in step.stops:
                 host = before[step.host - 1]

@@ -13,8 +13,8 @@ _WEAVE = ("host1", "weave")
 @pytest.mark.parametrize(
     ("step", "later_s", "expected"),
     [
-        ("host1! kill-engine", 39, {_WEAVE}),
-        ("host1! kill-engine", 41, set()),
+        ("host1! kill-engine", 119, {_WEAVE}),
+        ("host1! kill-engine", 121, set()),
         (f"host1! kill-engine\n& host1$ {_RUN}", 1, {_WEAVE, ("host1", "wiki")}),
         ("host2! kill-engine", 1, set()),
         ("host1! isolate", 1, set()),
@@ -34,3 +34,13 @@ def test_a_new_container_ends_the_excuse():
     stops.note_round(kill, [make_host(1, DB)], [make_host(1)], now=0)
     stops.note_round(start, [make_host(1)], [make_host(1, DB)], now=1)
     assert not stops.list_recent(2)
+
+
+@pytest.mark.parametrize(("number", "expected"), [(1, {_WEAVE}), (2, set())])
+def test_only_a_restart_of_its_own_router_prolongs_the_excuse(number, expected):
+    stops = MissedStops()
+    hosts = [make_host(1), make_host(2)]
+    kill, reboot = parse_rounds(f"host1! kill-engine\nhost{number}! reboot")
+    stops.note_round(kill, [make_host(1, DB), make_host(2)], hosts, now=0)
+    stops.note_round(reboot, hosts, hosts, now=100)
+    assert stops.list_recent(150) == expected
