@@ -1,7 +1,7 @@
 """Restarts containers that Docker could not start because the plugin or the router was not up yet.
 
 They get their last addresses, because only one at a time requests an address (see ipam/last_address.py).
-Docker 29 does not need that for addresses, but parallel starts would let an app overtake its database.
+Docker 29 does not need that for addresses, but in parallel an application may start before its database.
 Containers that a user stopped stay stopped, and so do those without a restart policy unless their start has
 just failed (see failure_times.py). Containers that failed because they need one of these follow it. The check
 runs whenever Docker or the router returns, and several times after that, because Docker keeps failing to
