@@ -107,12 +107,16 @@ def list_disconnected(client: Docker, network: str) -> Iterator[DisconnectedCont
 
 
 def _has_just_missed(details: Facts, network: str) -> bool:
-    """Whether the container ran a moment ago, and its next start failed because this network was gone."""
-    network_id = read_networks(details)[network].get("NetworkID")
+    """Whether the container ran a moment ago, and its next start failed because this network was gone.
+
+    The error has the network's ID. From Docker 25, it has the name that was given to `docker run --network`
+    instead, as long as no network has that name.
+    """
+    references = (read_networks(details)[network].get("NetworkID"), network)
     state = details["State"]
     return (
         state["Status"] == "exited"
-        and f"network {network_id} not found" in (state.get("Error") or "")
+        and any(f"network {reference} not found" in (state.get("Error") or "") for reference in references)
         and datetime.now(UTC) - datetime.fromisoformat(state["FinishedAt"]) < _RECENT
     )
 

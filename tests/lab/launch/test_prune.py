@@ -59,6 +59,27 @@ def test_pruned_networks_come_back_with_their_stopped_containers(launched_host, 
         assert "by-id refers to the ID of an earlier network weave" in host.sh("weave doctor").stdout
 
 
+@pytest.mark.acts("restart a container on a recreated network")
+@pytest.mark.refrains("restart a container on a recreated network")
+@pytest.mark.plain_hosts
+def test_containers_return_if_docker_restarts_before_their_networks_are_recreated(host):
+    run(host, "weave launch --proxy=false && weave network create works")
+    orders = {"one": ("weave", "works"), "two": ("works", "weave")}
+    for name, (first, second) in orders.items():
+        host.run(f"{RUN} --name {name} --restart=always --net={first} {SLEEP}")
+        host.run(f"docker network connect {second} {name}")
+    host.run(f"{RUN} --name idle --restart=unless-stopped --net=weave {SLEEP}")
+    # Without the router, the plugin cannot recreate the networks before the shutdown.
+    host.run("docker stop one two idle weave")
+    assert {"weave", "works"} <= set(host.run("docker network prune -f").split())
+
+    host.restart_engine()
+    for name in orders:
+        listing = f"docker exec {name} ip -o -4 address"
+        until(lambda: host.run(listing).count("inet 10.") == 2, 90, f"{name} has both networks")  # noqa: B023
+    assert host.run("docker inspect -f '{{.State.Status}}' idle") == "exited"
+
+
 @pytest.mark.refrains("create the network `weave`")
 @pytest.mark.plain_hosts
 def test_explicitly_removed_network_is_recreated_only_at_plugin_start(launched_host):

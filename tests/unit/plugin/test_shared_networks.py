@@ -33,7 +33,8 @@ class Host:
         self.start_plugin()
 
     def start_plugin(self) -> None:
-        self.shared = SharedNetworks(FakeDocker(self.engine), self.client, self.journal, lambda: None)
+        docker = FakeDocker(self.engine)
+        self.shared = SharedNetworks(docker, self.client, asyncio.Lock(), self.journal, lambda: None)
 
     async def sync(self, entry: dict[str, Any]) -> None:
         """Synchronize while the router lists this one network."""

@@ -106,6 +106,25 @@ def test_a_container_whose_start_failed_without_its_network_is_started_on_the_ne
     assert list_running(host) == ["failed"]
 
 
+@pytest.mark.parametrize(("first", "second"), [("weave", "shop"), ("shop", "weave")])
+def test_a_container_is_started_when_both_of_its_networks_return_at_once(host, first, second):
+    host.launch()
+    host.create_network("shop")
+    host.docker.run("web", first, restart="always")
+    host.docker.connect(second, "web")
+    # Both networks take a while to reconnect their containers, and the second one takes longer.
+    for number, network in enumerate([first] * 4 + [second] * 10):
+        host.docker.run(f"other{number}", network)
+    host.docker.stop(*host.engine.containers)
+    host.plugin.stop()
+    host.docker.prune_networks()
+    fail_to_start(host, "web")
+    host.start_plugin()
+    host.wait(5)
+    assert list_running(host) == ["web"]
+    assert host.docker.address("web", first) and host.docker.address("web", second)
+
+
 def test_many_containers_get_their_last_addresses_without_probes_of_those_that_wait(host, monkeypatch):
     monkeypatch.setattr("weave_cli.plugin.ipam.last_address._BULK_START_THRESHOLD", 0)
     names = ("a", "b")
