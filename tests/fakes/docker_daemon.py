@@ -316,21 +316,16 @@ class DockerDaemon(FakeEngine):
         kind, _, owner = container.host_config["NetworkMode"].partition(":")
         if kind == "container" and not self.get_container(owner).is_running:
             raise RefusedError(409, f"cannot join network namespace of a non running container: {owner}")
-        if kind in container.networks:
-            self._get_row_to_start(kind)  # Docker 25 and later first resolve `--network` as it was given
         for key, settings in list(container.networks.items()):
-            row = self._get_row_to_start(settings["NetworkID"] or key)
+            try:
+                row = self._get_row(settings["NetworkID"] or key)
+            except NotFound as error:
+                raise RefusedError(404, f"failed to set up container networking: {error.args[0]}") from None
             if key == row["Id"]:  # a short ID stays, as a second key of the endpoint
                 del container.networks[key]
             container.networks[row["Name"]] = settings
             if not settings["EndpointID"]:
                 await self._join(container, row)
-
-    def _get_row_to_start(self, key):
-        try:
-            return self._get_row(key)
-        except NotFound as error:
-            raise RefusedError(404, f"failed to set up container networking: {error.args[0]}") from None
 
     async def _join(self, container, row):
         settings = container.networks[row["Name"]]

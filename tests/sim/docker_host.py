@@ -184,7 +184,7 @@ class Plugin:
         self._watcher = None
         self.router = None
         stored = SimpleNamespace(find_fact=facts.get, save_fact=facts.__setitem__)
-        self.networks = SharedNetworks(docker, None, asyncio.Lock(), stored, on_replaced=self.resync)
+        self.networks = SharedNetworks(docker, None, stored, on_replaced=self.resync)
 
     def attach(self, router):
         """Follow a new router, or none."""

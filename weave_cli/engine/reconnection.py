@@ -7,6 +7,7 @@ which has no endpoint while it waits. Docker would end that loop at its next att
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
@@ -37,6 +38,8 @@ _MAC_HIDDEN_SINCE: Final = "1.52"
 _PERSISTENT_SETTINGS: Final = ("IPAMConfig", "Links", "GwPriority")
 #: Docker waits up to a minute before a restart. A container that has been down for longer may be retired.
 _RECENT: Final = timedelta(minutes=2)
+#: Docker usually gives the network's ID, but may give its name if the container also has another network.
+_NETWORK_MISSING: Final = re.compile(r"\bnetwork \S+ not found")
 
 
 class DisconnectedContainer(NamedTuple):
@@ -50,7 +53,7 @@ class DisconnectedContainer(NamedTuple):
     """It was created with the ID of that network, and Docker will not start it on another one."""
     is_restarting: bool = False
     should_run: bool = False
-    """It was in a restart loop, which the removal of the network has ended or will end."""
+    """It has a restart policy, and the removal of a network has ended or will end its restarts."""
 
     def connect_command(self, network: str) -> str:
         """Return the docker command that comes closest to `reconnect`."""
@@ -102,21 +105,20 @@ def list_disconnected(client: Docker, network: str) -> Iterator[DisconnectedCont
             endpoint=_read_endpoint(client, details, network),
             is_lost=lost[details["Id"]],
             is_restarting=is_restarting,
-            should_run=has_restart_policy(details) and (is_restarting or _has_just_missed(details, network)),
+            should_run=has_restart_policy(details) and (is_restarting or _has_just_missed(details)),
         )
 
 
-def _has_just_missed(details: Facts, network: str) -> bool:
-    """Whether the container ran a moment ago, and its next start failed because this network was gone.
+def _has_just_missed(details: Facts) -> bool:
+    """Whether the container ran a moment ago, and its next start failed because a network was gone.
 
-    The error has the network's ID. From Docker 25, it has the name that was given to `docker run --network`
-    instead, as long as no network has that name.
+    Any network counts, because Docker reports only one of those that are missing. The start that follows the
+    last reconnection succeeds. Earlier ones fail before the container's program runs.
     """
-    references = (read_networks(details)[network].get("NetworkID"), network)
     state = details["State"]
     return (
         state["Status"] == "exited"
-        and any(f"network {reference} not found" in (state.get("Error") or "") for reference in references)
+        and _NETWORK_MISSING.search(state.get("Error") or "") is not None
         and datetime.now(UTC) - datetime.fromisoformat(state["FinishedAt"]) < _RECENT
     )
 

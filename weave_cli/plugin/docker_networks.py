@@ -36,18 +36,11 @@ _RECHECK_S: Final = 30.0
 class NetworkKeeper:
     """Base of the classes that create networks in Docker."""
 
-    def __init__(
-        self, docker: AsyncDockerClient, router: AsyncRouterClient, reconnecting: asyncio.Lock
-    ) -> None:
-        """Create a keeper.
-
-        reconnecting: shared by all keepers. A failed start names only one missing network, so the keeper of
-        the next one must not look at the container before that start has been tried.
-        """
+    def __init__(self, docker: AsyncDockerClient, router: AsyncRouterClient) -> None:
         self._docker = docker
         self._router = router
         self._warned: set[str] = set()
-        self._reconnecting = reconnecting
+        self._reconnecting = asyncio.Lock()
         self._late_reconnects = Tasks("cannot connect a container that was busy")
         #: Networks whose reconnect is about to be repeated. Each busy container asks for that once per read.
         self._due: set[str] = set()
@@ -111,15 +104,9 @@ class DefaultNetwork(NetworkKeeper):
     """
 
     def __init__(
-        self,
-        docker: AsyncDockerClient,
-        router: AsyncRouterClient,
-        reconnecting: asyncio.Lock,
-        name: str,
-        *,
-        wants_multicast_route: bool,
+        self, docker: AsyncDockerClient, router: AsyncRouterClient, name: str, *, wants_multicast_route: bool
     ) -> None:
-        super().__init__(docker, router, reconnecting)
+        super().__init__(docker, router)
         self._name = name
         self._options = {MULTICAST_OPTION: "true"} if wants_multicast_route else {}
         self._wake = asyncio.Event()

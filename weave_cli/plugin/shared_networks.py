@@ -52,11 +52,10 @@ class SharedNetworks(NetworkKeeper):
         self,
         docker: AsyncDockerClient,
         router: AsyncRouterClient,
-        reconnecting: asyncio.Lock,
         journal: Journal,
         on_replaced: Callable[[], None],
     ) -> None:
-        super().__init__(docker, router, reconnecting)
+        super().__init__(docker, router)
         self._journal = journal
         self._on_replaced = on_replaced
         self._refusing: dict[str, str] = json.loads(journal.find_fact(_REFUSING_KEY) or "{}")

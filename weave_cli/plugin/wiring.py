@@ -111,13 +111,8 @@ class Plugin:
             settings, docker, journal, addresses.table, drivers=drivers, defers_starts=is_container
         )
         self._ipam = IpamDriver(router, journal, addresses, self._starts)
-        reconnecting = asyncio.Lock()
         self._default = DefaultNetwork(
-            docker,
-            router,
-            reconnecting,
-            options.mesh_network_name,
-            wants_multicast_route=options.wants_multicast_route,
+            docker, router, options.mesh_network_name, wants_multicast_route=options.wants_multicast_route
         )
         self._restarter = ContainerRestarter(
             docker,
@@ -128,7 +123,7 @@ class Plugin:
             fingerprints=read_fingerprints(journal),
         )
         self._stopping = StoppingContainers(docker)
-        self._shared = SharedNetworks(docker, router, reconnecting, journal, self._restarter.wake)
+        self._shared = SharedNetworks(docker, router, journal, self._restarter.wake)
         self._gateway = GatewayKeeper(docker, journal)
         self._lan_members = LanMembers(docker, journal)
         self._unused_devices = UnusedDevices(router)

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.lab.checks import until, wait_for_ping
+from tests.lab.checks import assert_refused, until, wait_for_ping
 from tests.lab.launch.containers import RUN, SLEEP, run
 from tests.lab.matrix import on_engines
 from tests.lab.operations import address, start
@@ -62,22 +62,24 @@ def test_pruned_networks_come_back_with_their_stopped_containers(launched_host, 
 @pytest.mark.acts("restart a container on a recreated network")
 @pytest.mark.refrains("restart a container on a recreated network")
 @pytest.mark.plain_hosts
-def test_containers_return_if_docker_restarts_before_their_networks_are_recreated(host):
+def test_containers_with_two_networks_return_if_they_were_started_too_early_after_a_prune(host):
     run(host, "weave launch --proxy=false && weave network create works")
-    orders = {"one": ("weave", "works"), "two": ("works", "weave")}
-    for name, (first, second) in orders.items():
-        host.run(f"{RUN} --name {name} --restart=always --net={first} {SLEEP}")
+    host.run("docker network create --label kept plain")
+    for name, second in {"both": "works", "mixed": "plain"}.items():
+        host.run(f"{RUN} --name {name} --restart=always --net=weave {SLEEP}")
         host.run(f"docker network connect {second} {name}")
-    host.run(f"{RUN} --name idle --restart=unless-stopped --net=weave {SLEEP}")
-    # Without the router, the plugin cannot recreate the networks before the shutdown.
-    host.run("docker stop one two idle weave")
-    assert {"weave", "works"} <= set(host.run("docker network prune -f").split())
+    host.run(f"{RUN} --name idle --restart=always --net=weave {SLEEP}")
+    # Without the router, the plugin cannot recreate the networks, as when a shutdown follows the prune.
+    host.run("docker stop both mixed idle weave && docker network prune -f --filter label!=kept")
+    assert read_networks(host) == {}
+    assert_refused(host.sh("docker start both"), "not found")
+    # Docker connects the networks in random order, which decides between the name and the ID.
+    until(lambda: "network weave not found" in host.sh("docker start mixed").stderr, 60, "it has the name")
 
-    host.restart_engine()
-    for name in orders:
-        listing = f"docker exec {name} ip -o -4 address"
-        until(lambda: host.run(listing).count("inet 10.") == 2, 90, f"{name} has both networks")  # noqa: B023
-    assert host.run("docker inspect -f '{{.State.Status}}' idle") == "exited"
+    host.run("docker start weave")
+    running = "docker ps --filter network=weave --format '{{.Names}}' | sort"
+    until(lambda: host.run(running).split() == ["both", "mixed"], 60, "they run again")
+    until(lambda: host.run("docker exec both ip -o -4 address").count("inet 10.") == 2, 30, "it is on both")
 
 
 @pytest.mark.refrains("create the network `weave`")

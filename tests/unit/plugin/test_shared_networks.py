@@ -33,8 +33,7 @@ class Host:
         self.start_plugin()
 
     def start_plugin(self) -> None:
-        docker = FakeDocker(self.engine)
-        self.shared = SharedNetworks(docker, self.client, asyncio.Lock(), self.journal, lambda: None)
+        self.shared = SharedNetworks(FakeDocker(self.engine), self.client, self.journal, lambda: None)
 
     async def sync(self, entry: dict[str, Any]) -> None:
         """Synchronize while the router lists this one network."""

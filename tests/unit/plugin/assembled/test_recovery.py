@@ -106,6 +106,24 @@ def test_a_container_whose_start_failed_without_its_network_is_started_on_the_ne
     assert list_running(host) == ["failed"]
 
 
+@pytest.mark.parametrize(
+    ("error", "expected"),
+    [
+        ("could not find a network matching network mode weave: network weave not found", ["web"]),
+        ('exec: "serve": executable file not found in $PATH', []),
+        ('volume plugin: plugin "network" not found', []),
+    ],
+)
+def test_only_an_error_about_a_missing_network_gets_a_reconnected_container_started(host, error, expected):
+    host.launch()
+    host.docker.run("web", restart="always")
+    host.docker.stop("web")
+    host.engine.containers["web"].error = error
+    host.docker.prune_networks()
+    host.wait(5)
+    assert list_running(host) == expected
+
+
 @pytest.mark.parametrize(("first", "second"), [("weave", "shop"), ("shop", "weave")])
 def test_a_container_is_started_when_both_of_its_networks_return_at_once(host, first, second):
     host.launch()
