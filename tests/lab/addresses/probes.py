@@ -78,11 +78,13 @@ def find_unreached(
     max_lost: int,
     clients: Collection[Interface] | None = None,
     is_changing: Callable[[], bool] = lambda: False,
+    count_extra: Callable[[Pair], int] = lambda _: 0,
 ) -> list[str]:
     """Probe until each client has reached each target, and describe the pairs that lose too many probes.
 
     Interfaces may come and go meanwhile. is_changing: whether more may come.
     clients: the only interfaces that send probes. A new one's ARP requests would hide a lost announcement.
+    count_extra: how many more probes a pair may lose.
     """
     reached: set[Pair] = set()
     lost: Counter[Pair] = Counter()
@@ -90,8 +92,8 @@ def find_unreached(
         is_last = not is_changing()
         interfaces = [interface for host in hosts for interface in _list_interfaces(host, subnets)]
         pairs = {pair for pair in _pair(interfaces) if clients is None or pair[0] in clients} - reached
-        if failed := [pair for pair in pairs if lost[pair] > max_lost]:
-            return sorted(f"{client} lost over {max_lost} probes to {target}" for client, target in failed)
+        if failed := [pair for pair in pairs if lost[pair] > max_lost + count_extra(pair)]:
+            return sorted(f"{pair[0]} lost {lost[pair]} probes to {pair[1]}" for pair in failed)
         if is_last and not pairs:
             return []
         reached |= _probe(pairs)
@@ -99,6 +101,16 @@ def find_unreached(
         for host in hosts:  # a router that gets no CPU time delays the next probe as well
             with suppress(CommandError):
                 ask_router(host, "/ip")
+
+
+def is_joined_across(pair: Pair, stalled: LabHost, isolated_subnet: str, before: Iterable[Interface]) -> bool:
+    """Whether the target's host has joined the isolated network, and that news has to cross the stalled link.
+
+    It travels over TCP, which may wait for as long again as the stall has lasted.
+    """
+    client, target = pair
+    was_member = any(each.host is target.host and each.subnet == isolated_subnet for each in before)
+    return target.subnet == isolated_subnet and not was_member and stalled in (client.host, target.host)
 
 
 def _pair(interfaces: Sequence[Interface]) -> list[Pair]:

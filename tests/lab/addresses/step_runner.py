@@ -16,7 +16,7 @@ from tests.lab.addresses.duplicates import DuplicateJudge, describe_reports, res
 from tests.lab.addresses.excuses import Circumstances, is_excused
 from tests.lab.addresses.missed_stops import MissedStops
 from tests.lab.addresses.observation import ObservationError, Observer
-from tests.lab.addresses.probes import INTERVAL_S, find_unreached, warm_caches
+from tests.lab.addresses.probes import INTERVAL_S, Pair, find_unreached, is_joined_across, warm_caches
 from tests.lab.addresses.random_steps import (
     DEFAULT_SUBNET,
     FIRST_NETWORK,
@@ -59,6 +59,7 @@ _LOST_AFTER_STALL: Final = round(3 / INTERVAL_S)
 _LOST_AFTER_DISRUPTION: Final = round(60 / INTERVAL_S)
 #: After a longer stall, routers replace their connections, which is slow on an overloaded machine.
 _MAX_STALL_S: Final = 10.0
+_LOST_TO_BACKOFF: Final = round(_MAX_STALL_S / INTERVAL_S)
 #: After a partition, hosts connect, and then have 3 s to report whether they use a former subnet.
 _RETURN_S: Final = 5.0
 _SHOWN_ROUNDS: Final = 40
@@ -262,6 +263,11 @@ class Runner:
         self._wait_for_full_mesh()
         self._check_reached(_LOST_AFTER_DISRUPTION)
         clients = warm_caches(self._hosts, self._list_probed_subnets())
+        isolated_subnet = self.seen[0].subnets[ISOLATED_NETWORK]
+
+        def count_extra(pair: Pair) -> int:
+            return _LOST_TO_BACKOFF if is_joined_across(pair, host, isolated_subnet, clients) else 0
+
         self._lab.partition([host], [other for other in self._hosts if other is not host])
         with ThreadPoolExecutor(1) as worker:
             results = worker.submit(self._carry_out_all, steps)
@@ -272,7 +278,10 @@ class Runner:
             self._lab.unblock()
             if not any(step.is_disruption for step in steps):
                 self._check_reached(
-                    _LOST_AFTER_STALL, clients=clients, is_changing=lambda: not results.done()
+                    _LOST_AFTER_STALL,
+                    clients=clients,
+                    is_changing=lambda: not results.done(),
+                    count_extra=count_extra,
                 )
             return results.result()
 

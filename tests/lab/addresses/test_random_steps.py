@@ -132,6 +132,13 @@ host3$ docker run -d --init --rm --name x3 --net blog busybox sleep 1d
 host3! kill-engine
 host3$ weave network rm blog
 """
+#: Host 3 has addresses of the network, but no container on it. TCP announces its return long after the stall.
+_JOINED_DURING_A_STALL = """
+host2$ docker run -d --init --name c2 --net shop busybox sleep 1d
+host3$ docker run --rm --net shop busybox && while ip -o link | grep -q weavebr-; do sleep 0.2; done
+host3! stall 8.0
+& host3$ docker run -d --init --name c3 --net shop busybox sleep 1d
+"""
 
 
 @pytest.mark.night
@@ -142,7 +149,7 @@ def test_rare_sequences_that_random_steps_have_found(runner, three_hosts):
     check_unobserved_container(runner, three_hosts[0])
     check_unavoidable_duplicate(runner, three_hosts[1])
     check_backup_of_removed_container(runner, three_hosts[2])
-    for steps in parse_rounds(_STOP_MISSED):
+    for steps in parse_rounds(_JOINED_DURING_A_STALL + _STOP_MISSED):
         runner.run(steps)
     runner.finish()
 
