@@ -54,6 +54,8 @@ class DisconnectedContainer(NamedTuple):
     is_restarting: bool = False
     should_run: bool = False
     """It has a restart policy, and the removal of a network has ended or will end its restarts."""
+    started_at: str = ""
+    """The beginning of its last run. A failed start does not change it."""
 
     def connect_command(self, network: str) -> str:
         """Return the docker command that comes closest to `reconnect`."""
@@ -106,6 +108,7 @@ def list_disconnected(client: Docker, network: str) -> Iterator[DisconnectedCont
             is_lost=lost[details["Id"]],
             is_restarting=is_restarting,
             should_run=has_restart_policy(details) and (is_restarting or _has_just_missed(details)),
+            started_at=details["State"].get("StartedAt") or "",
         )
 
 
@@ -174,11 +177,21 @@ def reconnect(client: Docker, container: DisconnectedContainer, network: str) ->
 
 def start_if_due(client: Docker, container: DisconnectedContainer) -> bool:
     """Start a reconnected container that should run, and return whether it was. Raises DockerError."""
-    if container.should_run:
+    if container.should_run and _is_still_due(client, container):
         with docker_errors(f"start container {container.name}"), suppress(NotFound):
             client.api.start(container.id)
             return True
     return False
+
+
+def _is_still_due(client: Docker, container: DisconnectedContainer) -> bool:
+    """It may have run since it was listed, after another network's reconnection. A job must not run twice."""
+    details = inspect_container(client, container.id)
+    return (
+        details is not None
+        and has_restart_policy(details)
+        and (details["State"].get("StartedAt") or "") == container.started_at
+    )
 
 
 def finish_reconnect(client: Docker, container: DisconnectedContainer, network: str) -> None:

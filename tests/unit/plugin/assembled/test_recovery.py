@@ -8,6 +8,7 @@ import pytest
 from tests.fakes.docker_commands import RefusedError, send_request
 from tests.fakes.docker_daemon import MAX_EVENTS
 from weave_cli.base.names import LEAKS_CALL, host_link
+from weave_cli.engine.reconnection import reconnect
 from weave_cli.router_api import endpoints
 
 
@@ -141,6 +142,26 @@ def test_a_container_is_started_when_both_of_its_networks_return_at_once(host, f
     host.wait(5)
     assert list_running(host) == ["web"]
     assert host.docker.address("web", first) and host.docker.address("web", second)
+
+
+@pytest.mark.refrains("restart a container on a recreated network")
+def test_a_job_that_has_run_since_its_reconnection_is_not_started_again(host, monkeypatch):
+    def reconnect_and_start(client, container, network):
+        reconnect(client, container, network)
+        client.api.start(container.id)  # as the keeper of another network would
+
+    host.launch()
+    host.docker.run("job", restart="on-failure")
+    host.docker.stop("job")
+    host.docker.remove_network("weave")
+    fail_to_start(host, "job")
+    starts = []
+    host.engine.on_start = starts.append
+    host.engine.exits_at_once["job"] = 0
+    monkeypatch.setattr("weave_cli.plugin.docker_networks.reconnect", reconnect_and_start)
+    host.docker.prune_networks()
+    host.wait(5)
+    assert len(starts) == 1
 
 
 def test_many_containers_get_their_last_addresses_without_probes_of_those_that_wait(host, monkeypatch):
