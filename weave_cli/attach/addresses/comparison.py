@@ -90,8 +90,9 @@ def _update_former_users(table: AddressTable, seen: Containers, recorded: Set[tu
         if user == last.container:
             continue
         remaining = table.containers[last.container] - {last}
-        if not is_fixed and ((user, last.address) in recorded or table.is_replaced_by(last, name)):
-            remaining |= {last._replace(mac="", yielded_to=last.yielded_to or name)}
+        heir = table.find_heir(last)
+        if not is_fixed and (heir or (user, last.address) in recorded or table.is_replaced_by(last, name)):
+            remaining |= {last._replace(mac="", yielded_to=last.yielded_to or heir or name)}
         table.set_container(last.container, remaining, table.names.get(last.container, ""))
 
 

@@ -244,6 +244,8 @@ class Grants:
         entry = self._table.get(Key(cidr.address))
         if request.endpoint and entry and entry.state is State.GRANTED and now < entry.busy_until:
             pending.last_mac = entry.last_mac  # a later endpoint may be another container's
+        if not request.endpoint:
+            self._table.set_heir(cidr.address, pending.inherited)
         self._table.apply(
             Trigger.ENDPOINT_CREATED if request.endpoint else Trigger.REQUEST_GRANTED,
             cidr,

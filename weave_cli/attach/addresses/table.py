@@ -121,6 +121,8 @@ class AddressTable:
         """The names that each stopped container has given up since it stopped, by ID. They are not saved."""
         self._former_partners: dict[str, set[Inheritance]] = {}
         """The names of removed or renamed containers that shared a container's address, by ID. Not saved."""
+        self._heirs: dict[int, str] = {}
+        """The name under which each address was inherited, until it is granted again. Not saved."""
         self.removed_leaks = 0
         self.trackers: dict[object, set[Key]] = {}
         """Each set collects the keys that change while it is listed here."""
@@ -207,6 +209,13 @@ class AddressTable:
             return True
         return self._is_partner_name(last, name)
 
+    def find_heir(self, last: ContainerAddress) -> str:
+        """Return the name under which a replacement has just been granted this container's address, if any.
+
+        Either container may have another name by the time that the replacement is seen running.
+        """
+        return "" if last.yielded_to else self._heirs.get(last.address, "")
+
     def _is_partner_name(self, last: ContainerAddress, name: str) -> bool:
         """Whether a container of this name has shared the address, as a version that was rolled back does."""
         if Inheritance(name, last.cidr) in self._former_partners.get(last.container, ()):
@@ -274,6 +283,7 @@ class AddressTable:
         state = self._next_state(trigger, key)
         assert state is None
         del self._entries[key]
+        self._heirs.pop(key.address, None)
         self.touch(key)
         self._mark_unsaved(key)
 
@@ -315,6 +325,13 @@ class AddressTable:
             self.names[container] = name
         if before != (self.containers.get(container), self.names.get(container)):
             self._unsaved_containers.add(container)
+
+    def set_heir(self, address: int, inheritance: Inheritance | None) -> None:
+        """Note whether the container that is being granted an address inherits it."""
+        if inheritance:
+            self._heirs[address] = inheritance.name
+        else:
+            self._heirs.pop(address, None)
 
     def forget_former_names(self, container: str) -> None:
         """Note that a container is in use under its present name, so its addresses stay its own."""

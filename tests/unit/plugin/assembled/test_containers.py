@@ -152,6 +152,30 @@ def test_a_backup_that_starts_while_its_replacement_is_stopped_gets_the_address(
     assert host.docker.address(new) not in ("", first)
 
 
+@pytest.mark.parametrize("backup", ["web-old", "web"])
+def test_a_backup_keeps_its_address_if_its_replacement_is_renamed_before_it_is_observed(host, backup):
+    host.launch()
+    host.docker.run("web")
+    first = host.docker.address("web")
+    host.wait(1)
+    host.docker.stop("web")
+    host.docker.call("POST", "/containers/web/rename?name=web-old")
+
+    def rename(replacement):
+        host.engine.on_start = None
+        host.engine.rename(replacement, "web-bad")
+        if backup != "web-old":
+            host.engine.rename(host.engine.get_container("web-old"), backup)
+
+    host.engine.on_start = rename
+    host.docker.run("web")
+    assert host.docker.address("web-bad") == first
+    host.wait(1)
+    host.docker.stop("web-bad")
+    host.docker.start(backup)
+    assert host.docker.address(backup) == first
+
+
 @pytest.mark.parametrize("pause_s", [0, 70])
 @pytest.mark.parametrize("removes_first", [False, True])
 def test_a_corrected_version_gets_the_address_after_a_rollback(host, removes_first, pause_s):
