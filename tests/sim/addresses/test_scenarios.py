@@ -371,6 +371,12 @@ def test_backup_that_ran_too_briefly_to_be_observed_keeps_its_address(stopped):
     assert stopped.do("run web; run backup").address("backup") == SECOND
 
 
+def test_container_that_got_an_inherited_address_by_a_wrong_guess_keeps_it(stopped):
+    stopped.do("edit web; wait 2; remove web-old; stop web; wait 1; create other; start other web; wait 2")
+    stopped.do("stop other; wait 1; start web; wait 2; start other; wait 2")
+    assert stopped.address("other") == SECOND
+
+
 def test_container_that_was_renamed_while_running_keeps_its_address(host):
     host.do("run next; rename next web; wait 1; stop web; wait 1; run next; run web")
     assert (host.address("web"), host.address("next")) == (FIRST, SECOND)

@@ -214,7 +214,8 @@ class AddressTable:
 
         Either container may have another name by the time that the replacement is seen running.
         """
-        return "" if last.yielded_to else self._heirs.get(last.address, "")
+        heir = self._heirs.get(last.address, "")
+        return heir if not last.yielded_to or self.is_replaced_by(last, heir) else ""
 
     def _is_partner_name(self, last: ContainerAddress, name: str) -> bool:
         """Whether a container of this name has shared the address, as a version that was rolled back does."""

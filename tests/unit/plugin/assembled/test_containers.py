@@ -152,14 +152,18 @@ def test_a_backup_that_starts_while_its_replacement_is_stopped_gets_the_address(
     assert host.docker.address(new) not in ("", first)
 
 
-@pytest.mark.parametrize("backup", ["web-old", "web"])
-def test_a_backup_keeps_its_address_if_its_replacement_is_renamed_before_it_is_observed(host, backup):
+@pytest.mark.parametrize(("backup", "is_second"), [("web-old", False), ("web", False), ("web-old", True)])
+def test_a_backup_keeps_its_address_if_its_replacement_is_renamed_at_once(host, backup, is_second):
     host.launch()
     host.docker.run("web")
     first = host.docker.address("web")
     host.wait(1)
     host.docker.stop("web")
     host.docker.call("POST", "/containers/web/rename?name=web-old")
+    if is_second:
+        host.docker.run("web")
+        host.wait(1)
+        host.docker.remove("web")
 
     def rename(replacement):
         host.engine.on_start = None
