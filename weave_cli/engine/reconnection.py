@@ -170,6 +170,9 @@ def prepare_reconnect(client: Docker, container_id: str, network: str) -> Discon
 def reconnect(client: Docker, container: DisconnectedContainer, network: str) -> None:
     """Connect the container to the current network of that name, with all settings of its endpoint."""
     if container.is_restarting:  # Docker treats it as running, and would look for its endpoint
+        details = inspect_container(client, container.id)
+        if details is None or _has_run_since(details, container):  # another caller has reconnected it
+            return
         with docker_errors(f"stop container {container.name}"), suppress(NotFound):
             client.api.stop(container.id)
     _connect(client, container, network, disconnect_first=True)
@@ -177,21 +180,27 @@ def reconnect(client: Docker, container: DisconnectedContainer, network: str) ->
 
 def start_if_due(client: Docker, container: DisconnectedContainer) -> bool:
     """Start a reconnected container that should run, and return whether it was. Raises DockerError."""
-    if container.should_run and _is_still_due(client, container):
+    if _is_due(client, container):
         with docker_errors(f"start container {container.name}"), suppress(NotFound):
             client.api.start(container.id)
             return True
     return False
 
 
-def _is_still_due(client: Docker, container: DisconnectedContainer) -> bool:
-    """It may have run since it was listed, after another network's reconnection. A job must not run twice."""
+def _is_due(client: Docker, container: DisconnectedContainer) -> bool:
+    """Look at the container again, because its other networks may be reconnected at the same time.
+
+    If it has run since it was listed, it is left alone: a job must not run twice. If it was listed right
+    after another `reconnect` had stopped it, only the start that has failed since shows that it should run.
+    """
     details = inspect_container(client, container.id)
-    return (
-        details is not None
-        and has_restart_policy(details)
-        and (details["State"].get("StartedAt") or "") == container.started_at
-    )
+    if details is None or not has_restart_policy(details) or _has_run_since(details, container):
+        return False
+    return container.should_run or _has_just_missed(details)
+
+
+def _has_run_since(details: Facts, listed: DisconnectedContainer) -> bool:
+    return (details["State"].get("StartedAt") or "") != listed.started_at
 
 
 def finish_reconnect(client: Docker, container: DisconnectedContainer, network: str) -> None:

@@ -72,11 +72,14 @@ def test_docker_never_waits_for_the_plugin_after_a_slow_container(host):
     assert "Unable to connect to plugin" not in log.read_text()[logged:]
 
 
-def start_failing(host):
+def start_failing(host, *other_networks):
     """Return when the container waits for its next restart. It keeps running once /tmp/flag/ok exists."""
     host.run("rm -rf /tmp/flag && mkdir /tmp/flag")
     options = "--name app --restart=always --net=weave --network-alias=api -v /tmp/flag:/flag"
-    host.run(f"{RUN} {options} busybox sh -c '[ -e /flag/ok ] && exec sleep 1d'")
+    host.run(f"docker create --init {options} busybox sh -c '[ -e /flag/ok ] && exec sleep 1d'")
+    for network in other_networks:
+        host.run(f"docker network connect {network} app")
+    host.run("docker start app")
     state = "docker inspect -f '{{.RestartCount}}' app"
     until(lambda: int(host.run(state)) >= _FAILED_RUNS, 90, "it is in a restart loop")
     host.run("touch /tmp/flag/ok")
@@ -97,9 +100,10 @@ def test_a_container_in_a_restart_loop_returns_after_a_stop_and_a_new_route(host
 
 @pytest.mark.plain_hosts
 @pytest.mark.acts("restart a container on a recreated network")
-def test_a_container_in_a_restart_loop_returns_after_a_prune(launched_host):
-    host = launched_host
-    start_failing(host)
+def test_a_container_in_a_restart_loop_returns_after_a_prune(host):
+    run(host, "weave launch --proxy=false && weave network create works")
+    start_failing(host, "works")
     assert "weave" in host.run("docker system prune -f").split()
-    until(lambda: address(host, "app"), 90, "the container runs")
+    count = "docker exec app ip -o -4 address | grep -c 'inet 10\\.'"
+    until(lambda: host.sh(count).stdout.strip() == "2", 90, "the container runs on both networks")
     assert "api" in host.run("docker inspect -f '{{.NetworkSettings.Networks.weave.Aliases}}' app")

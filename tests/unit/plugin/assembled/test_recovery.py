@@ -8,7 +8,7 @@ import pytest
 from tests.fakes.docker_commands import RefusedError, send_request
 from tests.fakes.docker_daemon import MAX_EVENTS
 from weave_cli.base.names import LEAKS_CALL, host_link
-from weave_cli.engine.reconnection import reconnect
+from weave_cli.engine.reconnection import reconnect, start_if_due
 from weave_cli.router_api import endpoints
 
 
@@ -162,6 +162,55 @@ def test_a_job_that_has_run_since_its_reconnection_is_not_started_again(host, mo
     host.docker.prune_networks()
     host.wait(5)
     assert len(starts) == 1
+
+
+def test_a_start_that_fails_after_the_container_was_listed_is_repeated(host, monkeypatch):
+    def fail_and_reconnect(client, container, network):
+        host.engine.containers["web"].error = f"network {network} not found"
+        reconnect(client, container, network)
+
+    host.launch()
+    host.docker.run("web", restart="always")
+    host.docker.stop("web")  # as the keeper of another network does to end a restart loop
+    monkeypatch.setattr("weave_cli.plugin.docker_networks.reconnect", fail_and_reconnect)
+    host.docker.prune_networks()
+    host.wait(5)
+    assert list_running(host) == ["web"]
+
+
+@pytest.mark.refrains("restart a container on a recreated network")
+def test_a_container_that_loses_its_restart_policy_during_its_reconnection_stays_down(host, monkeypatch):
+    def reconnect_and_update(client, container, network):
+        reconnect(client, container, network)
+        host.engine.containers["web"].host_config["RestartPolicy"] = {"Name": "no"}
+
+    host.launch()
+    host.docker.run("web", restart="always")
+    host.docker.stop("web")
+    host.docker.remove_network("weave")
+    fail_to_start(host, "web")
+    monkeypatch.setattr("weave_cli.plugin.docker_networks.reconnect", reconnect_and_update)
+    host.docker.prune_networks()
+    host.wait(5)
+    assert list_running(host) == []
+    host.docker.start("web")
+
+
+def test_a_restart_loop_that_a_command_has_reconnected_meanwhile_is_not_stopped(host, monkeypatch):
+    def reconnect_twice(client, container, network):
+        reconnect(client, container, network)
+        start_if_due(client, container)
+        reconnect(client, container._replace(is_restarting=True), network)
+
+    host.launch()
+    host.docker.run("web", restart="always")
+    host.docker.stop("web")
+    host.docker.remove_network("weave")
+    fail_to_start(host, "web")
+    monkeypatch.setattr("weave_cli.plugin.docker_networks.reconnect", reconnect_twice)
+    host.docker.prune_networks()
+    host.wait(5)
+    assert list_running(host) == ["web"]
 
 
 def test_many_containers_get_their_last_addresses_without_probes_of_those_that_wait(host, monkeypatch):
