@@ -52,8 +52,8 @@ class DisconnectedContainer(NamedTuple):
     is_lost: bool = False
     """It was created with the ID of that network, and Docker will not start it on another one."""
     is_restarting: bool = False
-    should_run: bool = False
-    """It has a restart policy, and the removal of a network has ended or will end its restarts."""
+    may_be_due: bool = False
+    """It has a restart policy and ran a moment ago, so a network's removal may have ended its restarts."""
     started_at: str = ""
     """The beginning of its last run. A failed start does not change it."""
 
@@ -107,21 +107,15 @@ def list_disconnected(client: Docker, network: str) -> Iterator[DisconnectedCont
             endpoint=_read_endpoint(client, details, network),
             is_lost=lost[details["Id"]],
             is_restarting=is_restarting,
-            should_run=has_restart_policy(details) and (is_restarting or _has_just_missed(details)),
+            may_be_due=has_restart_policy(details) and (is_restarting or _has_just_exited(details)),
             started_at=details["State"].get("StartedAt") or "",
         )
 
 
-def _has_just_missed(details: Facts) -> bool:
-    """Whether the container ran a moment ago, and its next start failed because a network was gone.
-
-    Any network counts, because Docker reports only one of those that are missing. The start that follows the
-    last reconnection succeeds. Earlier ones fail before the container's program runs.
-    """
+def _has_just_exited(details: Facts) -> bool:
     state = details["State"]
     return (
         state["Status"] == "exited"
-        and _NETWORK_MISSING.search(state.get("Error") or "") is not None
         and datetime.now(UTC) - datetime.fromisoformat(state["FinishedAt"]) < _RECENT
     )
 
@@ -180,7 +174,7 @@ def reconnect(client: Docker, container: DisconnectedContainer, network: str) ->
 
 def start_if_due(client: Docker, container: DisconnectedContainer) -> bool:
     """Start a reconnected container that should run, and return whether it was. Raises DockerError."""
-    if _is_due(client, container):
+    if container.may_be_due and _is_due(client, container):  # inspecting waits for a busy container
         with docker_errors(f"start container {container.name}"), suppress(NotFound):
             client.api.start(container.id)
             return True
@@ -192,11 +186,21 @@ def _is_due(client: Docker, container: DisconnectedContainer) -> bool:
 
     If it has run since it was listed, it is left alone: a job must not run twice. If it was listed right
     after another `reconnect` had stopped it, only the start that has failed since shows that it should run.
+    A `docker stop` of a restart loop since the listing looks like that of `reconnect`, and is undone.
     """
     details = inspect_container(client, container.id)
     if details is None or not has_restart_policy(details) or _has_run_since(details, container):
         return False
-    return container.should_run or _has_just_missed(details)
+    return container.is_restarting or _has_missed_network(details)
+
+
+def _has_missed_network(details: Facts) -> bool:
+    """Whether the container's last start failed because a network was gone.
+
+    Any network counts, because Docker reports only one of those that are missing. The start that follows the
+    last reconnection succeeds. Earlier ones fail before the container's program runs.
+    """
+    return _NETWORK_MISSING.search(details["State"].get("Error") or "") is not None
 
 
 def _has_run_since(details: Facts, listed: DisconnectedContainer) -> bool:

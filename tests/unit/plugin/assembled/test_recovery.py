@@ -196,6 +196,26 @@ def test_a_container_that_loses_its_restart_policy_during_its_reconnection_stays
     host.docker.start("web")
 
 
+def test_a_container_that_is_locked_after_its_reconnection_delays_no_start(host, monkeypatch):
+    def reconnect_and_lock(client, container, network):
+        reconnect(client, container, network)
+        if container.name == "busy":
+            host.engine.lock("busy")
+
+    host.launch()
+    host.docker.run("busy")
+    host.docker.run("web", restart="always")
+    host.docker.stop("busy", "web")
+    host.docker.remove_network("weave")
+    fail_to_start(host, "web")
+    monkeypatch.setattr("weave_cli.plugin.docker_networks.reconnect", reconnect_and_lock)
+    host.docker.prune_networks()
+    host.wait(5)
+    running = list_running(host)
+    host.engine.unlock("busy")
+    assert running == ["web"]
+
+
 def test_a_restart_loop_that_a_command_has_reconnected_meanwhile_is_not_stopped(host, monkeypatch):
     def reconnect_twice(client, container, network):
         reconnect(client, container, network)
