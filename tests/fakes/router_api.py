@@ -42,6 +42,7 @@ class FakeRouterApi:
         self.domain: str | None = "weave.local."
         self.allocation_range = parse_cidr("10.0.0.0/8")
         self.allocator_state = AllocatorState.READY
+        self.withheld: dict[str, str] = {}
         self.ipam_status = "any text"
         """The description of the allocator state, for users."""
         self.ring = asyncio.Event()
@@ -251,7 +252,8 @@ class FakeRouterApi:
         return web.Response(text=OWN_NAME)
 
     async def _allocator_status(self, _request: web.Request) -> web.Response:
-        return web.json_response({"state": self.allocator_state, "description": self.ipam_status})
+        status = {"state": self.allocator_state, "description": self.ipam_status}
+        return web.json_response(status | ({"withheld": self.withheld} if self.withheld else {}))
 
     async def _wait_for_ring(self) -> None:
         self.waiting += 1

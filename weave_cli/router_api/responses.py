@@ -6,6 +6,7 @@ All parsers raise RequestRefusedError for an error response, and RouterError for
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping
 from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
@@ -75,6 +76,8 @@ class AllocatorStatus(NamedTuple):
     state: AllocatorState
     description: str
     """The state in words, for error messages, such as `awaiting consensus (quorum: 2, known: 1)`."""
+    withheld: Mapping[str, str] = {}
+    """Why a waiting request may not have any of the free addresses, by its subnet."""
 
 
 class RejoinResult(StrEnum):
@@ -240,7 +243,8 @@ def read_legacy_allocator_status(response: Response) -> AllocatorStatus:
 
 def _parse_allocator_status(fields: Any) -> AllocatorStatus:
     try:
-        return AllocatorStatus(AllocatorState(fields["state"]), fields["description"])
+        state = AllocatorState(fields["state"])
+        return AllocatorStatus(state, fields["description"], dict(fields.get("withheld", ())))
     except (KeyError, TypeError, ValueError) as error:
         raise RouterError(f"the router returned an invalid allocator status: {fields!r:.80}") from error
 

@@ -111,7 +111,10 @@ class RouterRoutes:
         state = AllocatorState.UNAVAILABLE
         if "Refusal" not in ipam and "Pause" not in ipam:
             state = _ALLOCATOR_STATES.get(find_ring_state(ipam), state)
-        return web.json_response({"state": state, "description": status_text.describe_allocator(ipam)})
+        status: dict[str, object] = {"state": state, "description": status_text.describe_allocator(ipam)}
+        if self._router.addresses and (withheld := self._router.addresses.explain_withheld()):
+            status["withheld"] = withheld
+        return web.json_response(status)
 
     async def status(self, request: web.Request) -> web.Response:
         try:

@@ -153,6 +153,20 @@ class AllocatorService:
         """The unreachable hosts that a request for these container addresses would need."""
         return self._allocator.list_unreachable_owners(shift(subnet, -self._offsets.find(subnet.network)))
 
+    def explain_withheld(self) -> dict[str, str]:
+        """Why this host's free addresses do not serve the waiting requests, by their subnets."""
+        pool = self._allocator.pool
+        reasons = {}
+        for pending in self._allocator.view().pending_allocations:
+            free = pool.list_free([pool.find_automatic(pending.subnet)])
+            if not (free and pending.offset):
+                continue
+            address = free[0].start + pending.offset
+            if hazard := self._find_hazard(address, pending.offset):
+                subnet = shift(pending.subnet, pending.offset)
+                reasons[str(subnet)] = f"address {format_address(address)} {hazard.reason}"
+        return reasons
+
     def free(self, ident: str, address: Address) -> None:
         offset = self._find_offset(ident, single_address(address))
         if not self.recovery.intercept_release(owner_name(ident, address), address):

@@ -217,6 +217,18 @@ async def test_full_subnet_is_named_and_leaves_no_allocation_waiting(tmp_path: P
         assert sum(line.startswith("POST /ip/") for line in host.router.requests) == 3
 
 
+@pytest.mark.parametrize(
+    ("subnet", "expected"), [("10.32.0.0/12", "withheld, because of host2"), ("10.48.0.0/24", "is full")]
+)
+async def test_a_subnet_with_withheld_addresses_is_not_called_full(tmp_path, subnet, expected):
+    async with running_drivers(tmp_path, limit_s=0.5) as host:
+        host.router.ring.clear()
+        host.router.allocator_state = AllocatorState.EXHAUSTED
+        host.router.withheld = {subnet: "of host2"}
+        with pytest.raises(RouterError, match=expected):
+            await host.request()
+
+
 async def test_missing_router_is_reported_like_the_original_plugin(tmp_path: Path) -> None:
     async with running_drivers(tmp_path) as host:
         await host.router.stop()

@@ -151,6 +151,28 @@ async def test_addresses_that_an_absent_host_may_use_differently_are_withheld(me
         await host.call("PUT", "/ip/_/192.168.50.5/16")
 
 
+async def test_the_status_names_the_host_for_which_the_remaining_addresses_are_withheld(mesh):
+    host, away = await mesh.launch(2)
+    halves = {"shop": "192.168.50.0/29", "blog": "192.168.50.8/29"}
+    for name, subnet in halves.items():
+        await host.create_network(name, subnet)
+    await settle()
+    await away.stop()
+    await eventually(lambda: not host.knows(away))
+    for name in halves:
+        await host.call("DELETE", f"/network/{name}")
+    await host.create_network("wiki", "192.168.50.0/28")  # at most one half keeps its counterparts
+    assert "withheld" not in await host.call("GET", "/ipinfo/status")
+
+    requests = [asyncio.create_task(host.call("POST", "/ip/_/192.168.50.0/28")) for _ in range(8)]
+    await settle()
+    reasons = (await host.call("GET", "/ipinfo/status"))["withheld"]
+    assert "may be in use on host2, which still has the subnet" in reasons["192.168.50.0/28"]
+    await away.start()
+    assert len(set(await asyncio.gather(*requests))) == len(requests)
+    assert "withheld" not in await host.call("GET", "/ipinfo/status")
+
+
 async def test_former_addresses_are_allocated_once_the_other_host_follows_the_change(mesh):
     host, _ = await mesh.launch(2)
     await host.create_network("shop", "192.168.50.0/26")
