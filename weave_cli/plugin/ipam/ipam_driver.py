@@ -215,7 +215,7 @@ class IpamDriver:
             return f"{summary}: allocator status: {describe_unreachable_owners(hosts)}"
         if status.state is AllocatorState.EXHAUSTED and request.required is None:
             if reason := status.withheld.get(str(request.ip_range)):
-                return f"{summary}: its free addresses are withheld, because {reason}; see 'weave status'"
+                return f"{summary}: its free addresses are withheld, because {reason}; run 'weave doctor'"
             cause = describe_exhaustion(is_ip_range=request.ip_range != request.subnet)
             return f"{summary}: allocator status: {cause}"
         if status.state is not AllocatorState.READY or request.preferred:  # no other host was asked

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
+from weave_cli.base.escaping import escape_line
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr, Range
 from weave_cli.net.network_definition import read_subnet
@@ -56,8 +57,12 @@ class AddressHazards:
             return self._find_unmapped(address)
         for host in self._list_users(address):
             if self._channel.held or not self._uses_latest(host):
-                return Hazard(Range(address, address + 1), f"is in use on {self._label(host)}")
+                return Hazard(Range(address, address + 1), f"is in use on {self._name(host)}")
         return self._find_shadowed(address, offset) or self._find_former(address, offset)
+
+    def _name(self, host: PeerName) -> str:
+        """Docker prints a reason as it is, so a nickname must not control the terminal."""
+        return escape_line(self._label(host))
 
     def _find_shadowed(self, address: int, offset: int) -> Hazard | None:
         """A definition that only this host still holds may decide the counterparts of another network."""
@@ -93,7 +98,7 @@ class AddressHazards:
                     state = "has only just returned; try again in a few seconds"
                 else:
                     state = f"still has the subnet {block.subnet}"
-                return Hazard(block.subnet.network, f"may be in use on {self._label(host)}, which {state}")
+                return Hazard(block.subnet.network, f"may be in use on {self._name(host)}, which {state}")
         return None
 
     def _covers_a_network(self, subnet: Cidr) -> bool:

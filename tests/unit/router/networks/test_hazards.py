@@ -18,7 +18,17 @@ _ADDRESS = _SUBNET.start + 5
 _OFFSET = _SUBNET.start - _SHOP.reserved.address
 
 
-def find(latest, offset=_OFFSET, *, held=None, users=(), uses_latest=True, former=None, is_following=False):
+def find(
+    latest,
+    offset=_OFFSET,
+    *,
+    held=None,
+    users=(),
+    uses_latest=True,
+    former=None,
+    is_following=False,
+    nickname="host2",
+):
     """The hazard for _ADDRESS. former: a definition that the other host may still have."""
     channel = SimpleNamespace(
         list_unaccepted=lambda name: (), latest=latest, held=held or {}, networks=latest | (held or {})
@@ -31,7 +41,7 @@ def find(latest, offset=_OFFSET, *, held=None, users=(), uses_latest=True, forme
         blocks,
         list_users=lambda _: users,
         uses_latest=lambda _: uses_latest,
-        label=lambda peer: f"host{peer}",
+        label=lambda _: nickname,
         clock=lambda: 0,
     )
     return hazards.find(_ADDRESS, offset)
@@ -98,3 +108,8 @@ def test_a_part_that_an_absent_host_maps_differently_is_avoided(
     }
     expected = (parse_cidr(subnet).network, f"may be in use on host2, which still has the subnet {subnet}")
     assert find(latest, former=former, is_following=is_following) == (expected if is_hazard else None)
+
+
+def test_a_nickname_cannot_control_the_terminal():
+    hazard = find({"shop": _SHOP}, users=[_OTHER], uses_latest=False, nickname="two\x1b[31m\nlines")
+    assert hazard.reason == r"is in use on two\x1b[31m\nlines"
