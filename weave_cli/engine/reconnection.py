@@ -28,7 +28,7 @@ from weave_cli.engine.facts import (
     read_networks,
 )
 from weave_cli.engine.lookup import inspect_container, inspect_rows, list_container_rows, list_network_rows
-from weave_cli.engine.network_references import is_created_on, is_pinned_to_removed
+from weave_cli.engine.network_references import is_created_on, is_pinned_to_removed, read_mode
 from weave_cli.engine.sdk import send_request
 
 #: API versions from which `--mac-address` is an endpoint setting, and from which inspect no longer shows it.
@@ -110,6 +110,29 @@ def list_disconnected(client: Docker, network: str) -> Iterator[DisconnectedCont
             may_be_due=has_restart_policy(details) and (is_restarting or _has_just_exited(details)),
             started_at=details["State"].get("StartedAt") or "",
         )
+
+
+def list_stranded(client: Docker, network: str) -> Iterator[DisconnectedContainer]:
+    """Yield the containers that need only a network of this name, and may be due now that there is one.
+
+    Docker looks up the network of `docker run --network` even after the container was disconnected from it.
+    A container that has not run since its last reconnection has no network ID either.
+    """
+    rows = [
+        row
+        for row in list_container_rows(client, all=True, filters={"status": ("exited",)})
+        if network in (read_mode(row), *read_networks(row))
+        if not read_networks(row).get(network, {}).get("NetworkID")
+    ]
+    for details in inspect_rows(client, rows).details:
+        if has_restart_policy(details) and _has_just_exited(details):
+            yield DisconnectedContainer(
+                id=details["Id"],
+                name=details["Name"].removeprefix("/"),
+                endpoint={},
+                may_be_due=True,
+                started_at=details["State"].get("StartedAt") or "",
+            )
 
 
 def _has_just_exited(details: Facts) -> bool:

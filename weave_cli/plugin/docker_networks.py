@@ -20,7 +20,13 @@ from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.engine.errors import QueryError
 from weave_cli.engine.networks import create_network, remove_network
-from weave_cli.engine.reconnection import DisconnectedContainer, list_disconnected, reconnect, start_if_due
+from weave_cli.engine.reconnection import (
+    DisconnectedContainer,
+    list_disconnected,
+    list_stranded,
+    reconnect,
+    start_if_due,
+)
 from weave_cli.router_api.aio import AsyncRouterClient
 
 log = logging.getLogger(__name__)
@@ -57,6 +63,7 @@ class NetworkKeeper:
                 self._due.add(network)
                 self._late_reconnects.start(self._reconnect(network))
 
+        stranded = await self._docker.read_many(lambda client: list(list_stranded(client, network)), repeat)
         reconnected = []
         for container in await self._docker.read_many(
             lambda client: list(list_disconnected(client, network)), repeat
@@ -81,7 +88,7 @@ class NetworkKeeper:
                 )
             else:
                 reconnected.append(container)
-        for container in reversed(reconnected):  # oldest first
+        for container in (*reversed(reconnected), *reversed(stranded)):  # oldest first
             await self._start_if_due(container)
 
     async def _start_if_due(self, container: DisconnectedContainer) -> None:

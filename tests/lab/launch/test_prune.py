@@ -69,10 +69,13 @@ def test_containers_with_two_networks_return_if_they_were_started_too_early_afte
         host.run(f"{RUN} --name {name} --restart=always --net=weave {SLEEP}")
         host.run(f"docker network connect {second} {name}")
     host.run(f"{RUN} --name idle --restart=always --net=weave {SLEEP}")
+    host.run(f"{RUN} --name moved --restart=always --net=works {SLEEP}")
+    host.run("docker network connect plain moved && docker network disconnect works moved")
     # Without the router, the plugin cannot recreate the networks, as when a shutdown follows the prune.
-    host.run("docker stop both mixed idle weave && docker network prune -f --filter label!=kept")
+    host.run("docker stop both mixed moved idle weave && docker network prune -f --filter label!=kept")
     assert read_networks(host) == {}
     assert_refused(host.sh("docker start both"), "not found")
+    assert_refused(host.sh("docker start moved"), "network works not found")
     # Docker connects the networks in random order, which decides between the name and the ID.
     until(lambda: "network weave not found" in host.sh("docker start mixed").stderr, 60, "it has the name")
 
@@ -80,6 +83,7 @@ def test_containers_with_two_networks_return_if_they_were_started_too_early_afte
     running = "docker ps --filter network=weave --format '{{.Names}}' | sort"
     until(lambda: host.run(running).split() == ["both", "mixed"], 60, "they run again")
     until(lambda: host.run("docker exec both ip -o -4 address").count("inet 10.") == 2, 30, "it is on both")
+    until(lambda: host.run("docker ps -q --filter name=moved"), 60, "it runs although it has left `works`")
 
 
 @pytest.mark.refrains("create the network `weave`")

@@ -164,6 +164,38 @@ def test_a_job_that_has_run_since_its_reconnection_is_not_started_again(host, mo
     assert len(starts) == 1
 
 
+@pytest.mark.parametrize(
+    ("mode", "error", "expected"),
+    [("shop", "network shop not found", ["web"]), ("shop", "", []), ("own", "network own not found", [])],
+)
+def test_a_container_that_has_left_its_first_network_is_started_when_that_returns(
+    host, mode, error, expected
+):
+    host.launch()
+    host.create_network("shop")
+    host.docker.run("other")
+    host.docker.run("web", restart="always")
+    host.docker.stop("web")
+    host.engine.containers["web"].host_config["NetworkMode"] = mode
+    host.engine.containers["web"].error = error
+    host.docker.prune_networks()
+    host.wait(5)
+    assert list_running(host) == ["other", *expected]
+
+
+def test_a_container_that_has_not_run_between_two_prunes_is_started(host):
+    host.launch()
+    host.docker.run("web", restart="always")
+    host.docker.stop("web")
+    host.docker.prune_networks()
+    host.wait(5)
+    host.docker.remove_network("weave")
+    fail_to_start(host, "web")
+    host.docker.prune_networks()
+    host.wait(5)
+    assert list_running(host) == ["web"]
+
+
 def test_a_start_that_fails_after_the_container_was_listed_is_repeated(host, monkeypatch):
     def fail_and_reconnect(client, container, network):
         host.engine.containers["web"].error = f"network {network} not found"
