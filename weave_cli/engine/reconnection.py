@@ -116,16 +116,17 @@ def list_stranded(client: Docker, network: str) -> Iterator[DisconnectedContaine
     """Yield the containers that need only a network of this name, and may be due now that there is one.
 
     Docker looks up the network of `docker run --network` even after the container was disconnected from it.
-    A container that has not run since its last reconnection has no network ID either.
+    A container that has not run since its last reconnection has no network ID either. One that was
+    disconnected from all its networks stays down.
     """
     rows = [
         row
         for row in list_container_rows(client, all=True, filters={"status": ("exited",)})
-        if network in (read_mode(row), *read_networks(row))
+        if read_networks(row) and network in (read_mode(row), *read_networks(row))
         if not read_networks(row).get(network, {}).get("NetworkID")
     ]
     for details in inspect_rows(client, rows).details:
-        if has_restart_policy(details) and _has_just_exited(details):
+        if has_restart_policy(details) and _has_just_exited(details) and _has_missed_network(details):
             yield DisconnectedContainer(
                 id=details["Id"],
                 name=details["Name"].removeprefix("/"),

@@ -88,7 +88,7 @@ class NetworkKeeper:
                 )
             else:
                 reconnected.append(container)
-        for container in (*reversed(reconnected), *reversed(stranded)):  # oldest first
+        for container in (*reversed(reconnected), *reversed(stranded)):  # each group oldest first
             await self._start_if_due(container)
 
     async def _start_if_due(self, container: DisconnectedContainer) -> None:

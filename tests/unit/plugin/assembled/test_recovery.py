@@ -8,7 +8,7 @@ import pytest
 from tests.fakes.docker_commands import RefusedError, send_request
 from tests.fakes.docker_daemon import MAX_EVENTS
 from weave_cli.base.names import LEAKS_CALL, host_link
-from weave_cli.engine.reconnection import reconnect, start_if_due
+from weave_cli.engine.reconnection import list_stranded, reconnect, start_if_due
 from weave_cli.router_api import endpoints
 
 
@@ -183,6 +183,18 @@ def test_a_container_that_has_left_its_first_network_is_started_when_that_return
     assert list_running(host) == ["other", *expected]
 
 
+@pytest.mark.refrains("restart a container on a recreated network")
+def test_a_container_that_was_disconnected_from_its_only_network_stays_down(host):
+    host.launch()
+    host.docker.run("web", restart="always")
+    host.docker.stop("web")
+    host.docker.disconnect("weave", "web")
+    host.engine.containers["web"].error = "network weave not found"
+    host.docker.prune_networks()
+    host.wait(5)
+    assert list_running(host) == []
+
+
 def test_a_container_that_has_not_run_between_two_prunes_is_started(host):
     host.launch()
     host.docker.run("web", restart="always")
@@ -245,6 +257,28 @@ def test_a_container_that_is_locked_after_its_reconnection_delays_no_start(host,
     host.wait(5)
     running = list_running(host)
     host.engine.unlock("busy")
+    assert running == ["web"]
+
+
+def test_a_locked_container_whose_start_has_not_failed_delays_no_start(host, monkeypatch):
+    def list_and_lock(client, network):
+        stranded = list(list_stranded(client, network))
+        host.engine.lock("idle")
+        return stranded
+
+    host.launch()
+    for name in ("idle", "web"):
+        host.docker.run(name, restart="always")
+        host.docker.stop(name)
+    host.docker.prune_networks()
+    host.wait(5)
+    host.docker.remove_network("weave")
+    fail_to_start(host, "web")
+    monkeypatch.setattr("weave_cli.plugin.docker_networks.list_stranded", list_and_lock)
+    host.docker.prune_networks()
+    host.wait(5)
+    running = list_running(host)
+    host.engine.unlock("idle")
     assert running == ["web"]
 
 
