@@ -60,6 +60,8 @@ class Container:
     """All Docker networks, including those of other drivers."""
     settings: frozenset[str] = frozenset()
     """All its Docker networks, with the aliases and the fixed address on each, in words."""
+    refused_settings: frozenset[str] = frozenset()
+    """Those of failed connects while it runs. Docker lists them, but has not saved them."""
     endpoints: tuple[Endpoint, ...] = ()
     interfaces: tuple[Interface, ...] = ()
     """The weave interfaces, according to the kernel."""

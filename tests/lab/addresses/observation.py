@@ -246,6 +246,7 @@ class Observer:
         }
         pid = state["Pid"] if state["Running"] else 0
         interfaces = self._inside(f"/proc/{pid}/ns/net", _read_weave_interfaces) if pid else ()
+        refused = {name: item for name, item in known.items() if name in networks and not item["EndpointID"]}
         return Container(
             name=details["Name"].removeprefix("/"),
             id=container_id,
@@ -257,6 +258,7 @@ class Observer:
             maybe_kept=self._maybe_kept.get(container_id, frozenset()),
             network_count=len(known),
             settings=frozenset(_describe_settings(container_id, known)),
+            refused_settings=frozenset(_describe_settings(container_id, refused) if pid else ()),
             endpoints=tuple(
                 Endpoint(
                     id=entry["EndpointID"],

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from ipaddress import IPv4Address
 
 from tests.lab.addresses.consistency import Container, Fault, Host
-from tests.lab.addresses.random_steps import Round, Step
+from tests.lab.addresses.random_steps import Part, Round, Step
 
 
 def list_started_together(before: Iterable[Host], after: Sequence[Host], steps: Round) -> set[str]:
@@ -90,7 +90,12 @@ def find_readdressed(before: Iterable[Host], after: Sequence[Host], steps: Round
 
 def find_lost_settings(before: Iterable[Host], after: Sequence[Host], steps: Round) -> Iterator[Fault]:
     """Containers that have lost a network, an alias or a fixed address."""
-    former = {container.id: container.settings for host in before for container in host.containers}
+    restarted = {f"host{step.host}" for step in steps if Part.ENGINE in step.stops}
+    former = {
+        container.id: container.settings - (container.refused_settings if host.name in restarted else set())
+        for host in before
+        for container in host.containers
+    }
     for host in after:
         own = [step for step in steps if host.name == f"host{step.host}"]
         for container in host.containers:

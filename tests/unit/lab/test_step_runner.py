@@ -208,6 +208,18 @@ def test_a_container_keeps_its_networks_and_aliases(steps, is_lost, setting):
         lab.play(steps)
 
 
+@pytest.mark.parametrize(("number", "is_lost"), [(1, False), (2, True)])
+def test_only_its_own_engine_forgets_a_refused_connect(number, is_lost):
+    settings = frozenset({"network shop"})
+    lab = ScriptedLab(make_hosts(replace(WEB, settings=settings, refused_settings=settings)))
+    lab.observations = [make_hosts(WEB)]
+    if is_lost:
+        with pytest.raises(AssertionError, match="b1 has lost network shop"):
+            lab.play(f"host{number}! kill-engine")
+    else:
+        lab.play(f"host{number}! kill-engine")
+
+
 def test_only_a_disruption_of_its_own_host_excuses_a_new_address():
     def restart(disruption):
         lab = ScriptedLab(make_hosts(stopped(WEB)))
