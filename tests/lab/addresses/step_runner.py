@@ -385,6 +385,9 @@ class Runner:
         require(host, _PRUNE)
         host.stop_engine()
         self._reboot(host)
+        # A host without running containers is consistent even before the plugin has created its networks.
+        inspect = f"docker network inspect weave {ISOLATED_NETWORK}"
+        until(lambda: attempt(host, inspect).status == 0, _DISRUPTED_S, "the pruned networks are back")
 
     def _stop_prune_and_reboot(self, host: LabHost) -> None:
         """Without running containers, the prune removes all weave networks and docker_gwbridge."""
