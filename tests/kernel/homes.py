@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from tests.kernel.namespaces import Host, Underlay
+from tests.kernel.namespaces import Host, Underlay, call_in
+from weave_cli.host.netlink.interfaces import disable_transmit_offloads
 
 
 class Home:
@@ -30,6 +31,10 @@ class Home:
         host.run("ip route add default via 192.168.1.1")
 
     def forward_to(self, host: Host) -> None:
+        # A real gateway receives complete checksums. Over veth, the inner one of a VXLAN packet is still
+        # open, and NAT then corrupts the outer one. Some kernels notice that.
+        uplink = f"h{self.gateway.number}"
+        call_in(self.gateway.underlay.router, lambda: disable_transmit_offloads(uplink))
         for protocol in ("tcp", "udp"):
             rule = f"-i eth0 -p {protocol} --dport 6783:6784 -j DNAT --to {host.address}"
             self.gateway.run(f"iptables -w -t nat -A PREROUTING {rule}")
