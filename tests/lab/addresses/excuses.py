@@ -310,6 +310,11 @@ def _is_subnet_taken(step: Step, error: str, circumstances: Circumstances) -> bo
         # Its block is unknown if it has been removed again.
         if other.subnet == text and (wanted.overlaps(named) or "reserved for" in error):
             return True
+    # A host keeps an outdated definition while its containers use it.
+    own = circumstances.before[step.host - 1]
+    kept = {subnet for name, subnet in own.subnets.items() if name != step.removed_network}
+    if text in kept and wanted.overlaps(named):
+        return True
     return any(
         placement.subnet == named and (wanted.overlaps(named) or wanted.overlaps(placement.block))
         for host in circumstances.before

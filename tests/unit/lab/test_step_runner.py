@@ -105,6 +105,14 @@ def test_a_cause_excuses_no_other_error(steps):
     assert_refusal_fails(steps, "permission denied")
 
 
+def test_only_an_outdated_subnet_of_its_own_host_is_in_the_way():
+    error = "subnet 10.48.0.32/28 overlaps with 10.48.0.0/26 of another network"
+    first, *others = make_hosts()
+    hosts = [replace(first, subnets={**SUBNETS, "wiki": "10.48.0.0/26"}), *others]
+    ScriptedLab(hosts).play("host1$ weave network create --subnet 10.48.0.32/28 news", error)
+    assert_refusal_fails("host2$ weave network create --subnet 10.48.0.32/28 news", error, hosts)
+
+
 def test_an_address_is_in_use_if_its_counterpart_is():
     steps, error = (
         RUN_ON_BLOG.replace("busybox", "--ip 10.48.0.1 busybox"),
