@@ -113,8 +113,18 @@ def read_resources_in_use(client: Docker, networks: Sequence[DockerNetwork]) -> 
             endpoints.add(entry.get("EndpointID") or "")
             addresses.add((entry.get("IPv4Address") or "").partition("/")[0])
         for config in (details.get("IPAM") or {}).get("Config") or ():
-            addresses.add((config.get("Gateway") or "").partition("/")[0])
+            addresses.add(_read_real_gateway(config))
             addresses.update((config.get("AuxiliaryAddresses") or {}).values())
     return ResourcesInUse(
         endpoints=frozenset(endpoints - {""}), addresses=frozenset(addresses - {""}), running=running
     )
+
+
+def _read_real_gateway(config: Mapping[str, Any]) -> str:
+    """Return a pool's gateway, unless it is the network address, which the plugin uses as a placeholder.
+
+    The placeholder is never allocated, but the same address can have leaked from a larger subnet.
+    """
+    gateway = (config.get("Gateway") or "").partition("/")[0]
+    network_address = (config.get("Subnet") or "").partition("/")[0]
+    return "" if gateway == network_address else gateway

@@ -8,10 +8,11 @@ import json
 import pytest
 
 from tests.advice import covers
-from tests.lab.checks import assert_refused, wait_for_ping
+from tests.lab.checks import assert_refused, until, wait_for_ping
 from tests.lab.doctor.diagnosis import diagnose
+from tests.lab.fault_points import plugin_hooks
 from tests.lab.launch.containers import RUN, SLEEP
-from tests.lab.operations import address, start
+from tests.lab.operations import address, report, start
 from weave_cli.base.settings import is_older
 
 _CREATE = "docker network create -d weavemesh --ipam-driver weavemesh"
@@ -48,6 +49,18 @@ def test_a_network_can_be_copied_from_its_inspect_data(launched_host):
     host.run(f"docker network rm first && {_CREATE} --subnet 10.32.8.0/24 --gateway 10.32.8.0 copy")
     assert "10.32.8.0" not in host.run("curl -s --unix-socket /run/weave/router.sock http://weave/ip")
     assert start(host, "web", "--net=copy").startswith("10.32.8.")
+
+
+def test_the_placeholder_gateway_keeps_no_address_reserved(host):
+    """Older engines show the placeholder only if the network was created with it."""
+    host.run(f"{plugin_hooks(reconcile_interval_s=2)} weave launch --proxy=false", timeout=120)
+    gateway = "" if is_29(host) else "--gateway 10.32.8.16"
+    host.run(f"{_CREATE} --subnet 10.32.8.0/27 large")
+    start(host, "job", "--rm --net=large --ip=10.32.8.16")
+    host.run(f"{_CREATE} --subnet 10.32.8.16/28 {gateway} small")
+    host.power_off()
+    host.boot()
+    until(lambda: report(host)["IPAM"]["ActiveIPs"] == 0, 60, "the address is released")
 
 
 def test_subnets_and_addresses_that_only_docker_29_accepts(launched_host):

@@ -86,6 +86,16 @@ async def test_only_addresses_that_docker_does_not_know_are_released(running):
         assert host.runner.table.removed_leaks == 1
 
 
+async def test_placeholder_gateway_does_not_keep_a_leaked_address(running):
+    """Docker 29 shows the placeholder. In a larger subnet, it was an ordinary address."""
+    async with running() as host:
+        config = [{"Subnet": "10.32.0.16/28", "Gateway": "10.32.0.16"}]
+        host.engine.add_network_row("small", "weavemesh", config=config)
+        host.router.owned = {"10.32.0.16": [cidr(16)]}
+        host.runner.resync()
+        await until(lambda: not host.router.owned)
+
+
 @pytest.mark.parametrize("is_plugin", [True, False], ids=["plugin in a swarm", "proxy"])
 async def test_addresses_that_others_requested_for_docker_stay(running, is_plugin):
     async with running(is_plugin=is_plugin) as host:
