@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
+from weave_cli.base.names import ALL_DRIVERS
 from weave_cli.engine.client import Docker
 from weave_cli.engine.docker_network import DockerNetwork, decode_network
 from weave_cli.engine.facts import SHORT_ID_LENGTH, STOPPED_STATUSES, read_endpoints, read_row_name
@@ -113,18 +114,20 @@ def read_resources_in_use(client: Docker, networks: Sequence[DockerNetwork]) -> 
             endpoints.add(entry.get("EndpointID") or "")
             addresses.add((entry.get("IPv4Address") or "").partition("/")[0])
         for config in (details.get("IPAM") or {}).get("Config") or ():
-            addresses.add(_read_real_gateway(config))
+            addresses.add(_read_real_gateway(config, network.driver))
             addresses.update((config.get("AuxiliaryAddresses") or {}).values())
     return ResourcesInUse(
         endpoints=frozenset(endpoints - {""}), addresses=frozenset(addresses - {""}), running=running
     )
 
 
-def _read_real_gateway(config: Mapping[str, Any]) -> str:
-    """Return a pool's gateway, unless it is the network address, which the plugin uses as a placeholder.
+def _read_real_gateway(config: Mapping[str, Any], driver: str) -> str:
+    """Return a pool's gateway, unless it is the plugin's placeholder, the network address.
 
-    The placeholder is never allocated, but the same address can have leaked from a larger subnet.
+    The placeholder is never allocated, but the same address can have leaked from a larger subnet. Other
+    network drivers do use it: a bridge gets it as its address.
     """
     gateway = (config.get("Gateway") or "").partition("/")[0]
     network_address = (config.get("Subnet") or "").partition("/")[0]
-    return "" if gateway == network_address else gateway
+    is_placeholder = driver in ALL_DRIVERS and gateway == network_address
+    return "" if is_placeholder else gateway

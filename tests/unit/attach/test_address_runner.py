@@ -87,13 +87,17 @@ async def test_only_addresses_that_docker_does_not_know_are_released(running):
 
 
 async def test_placeholder_gateway_does_not_keep_a_leaked_address(running):
-    """Docker 29 shows the placeholder. In a larger subnet, it was an ordinary address."""
+    """Docker 29 shows the placeholder. In a larger subnet, it was an ordinary address. A bridge uses it."""
     async with running() as host:
         config = [{"Subnet": "10.32.0.16/28", "Gateway": "10.32.0.16"}]
         host.engine.add_network_row("small", "weavemesh", config=config)
-        host.router.owned = {"10.32.0.16": [cidr(16)]}
+        bridged = [{"Subnet": "10.32.0.32/28", "Gateway": "10.32.0.32"}]
+        host.engine.add_network_row("own", "bridge", address_driver="weavemesh", config=bridged)
+        host.router.owned = {"10.32.0.16": [cidr(16)], "10.32.0.32": [cidr(32)]}
         host.runner.resync()
-        await until(lambda: not host.router.owned)
+        await until(lambda: "10.32.0.16" not in host.router.owned)
+        await host.runner.flush()
+        assert list(host.router.owned) == ["10.32.0.32"]
 
 
 @pytest.mark.parametrize("is_plugin", [True, False], ids=["plugin in a swarm", "proxy"])
