@@ -103,7 +103,7 @@ class Host:
         runner = self.router._peers.runner
         read_silence = runner.silence
         runner.silence = lambda conn_id: (
-            Silence(seconds=5, unanswered=5, round_trip_s=0.001)
+            Silence(seconds=5, unanswered=5, round_trip_s=0.001, backoff_s=6.4)
             if runner._links[conn_id].peer == other.name
             else read_silence(conn_id)
         )

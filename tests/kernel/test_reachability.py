@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from uuid import uuid4
 
 import pytest
 
@@ -67,6 +69,51 @@ def test_broken_link_is_bypassed_but_an_outage_ends_no_connection(
         one.host.heal_from(two.host)
         wait_for_mesh(routers)
         exchange(client, server, "10.32.2.1")
+
+
+def read_tcp(router: Router, field: str) -> float:
+    """The highest value that `ss` shows for the router's connections."""
+    text = router.host.run("ss -tin state established ( sport = 6783 or dport = 6783 )")
+    return max(map(float, re.findall(rf"\b{field}:([\d.]+)", text)), default=0)
+
+
+def gossip(router: Router) -> None:
+    assert router.ask("PUT", f"/realm/{uuid4().hex}")[0] == 200
+
+
+@pytest.mark.acts("redial a silent connection")
+def test_connection_is_replaced_if_short_stalls_add_up_to_a_long_backoff(
+    underlay: Underlay, tmp_path: Path
+) -> None:
+    """Between the stalls, only the other host sends data. That ends the silence, but not the backoff."""
+    one, two = (Router(underlay.host(), tmp_path / name, is_forked=True) for name in ("one", "two"))
+
+    def is_replaced() -> bool:
+        return "a new connection replaces it" in one.log()
+
+    with ExitStack() as stack:
+        for router, targets in ((two, []), (one, [two.host.address])):
+            router.start(password_option(router, "a long enough password"), *targets)
+            stack.callback(router.kill)
+        eventually(lambda: "established" in connections(one), one.log)
+        eventually(lambda: read_tcp(two, "lastsnd") > 1500, two.log)
+        one.host.cut()
+        gossip(one)
+        eventually(lambda: read_tcp(one, "rto") > 6000, one.log)
+        received = read_tcp(one, "bytes_received")
+        one.host.heal()
+        gossip(two)
+        eventually(lambda: read_tcp(one, "bytes_received") != received, one.log)
+        one.host.cut()
+        gossip(one)  # on a slow machine, the first message has got through
+        eventually(lambda: read_tcp(one, "rto") > 12000 or is_replaced(), one.log)
+        time.sleep(1)  # the router samples the connection five times a second
+        one.host.heal()
+        for _ in range(10):  # a silence of 12 s would be another reason for a replacement
+            if not is_replaced():
+                gossip(two)
+                time.sleep(3)
+        assert is_replaced(), logs_of(one, two)
 
 
 @pytest.mark.night

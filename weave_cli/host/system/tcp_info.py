@@ -19,9 +19,9 @@ _PROBE_INTERVAL_S: Final = 1
 #: The kernel's maximum, so that it does not close the connection before we do.
 _MAX_PROBES: Final = 127
 
-#: From struct tcp_info in linux/tcp.h: `tcpi_retransmits` and `tcpi_probes`, u8; `tcpi_last_data_recv` and
-#: `tcpi_last_ack_recv`, u32, in milliseconds.
-_TCP_INFO: Final = struct.Struct("=2xBB48xII")
+#: From struct tcp_info in linux/tcp.h: `tcpi_retransmits` and `tcpi_probes`, u8; `tcpi_rto`, u32, in
+#: microseconds; `tcpi_last_data_recv` and `tcpi_last_ack_recv`, u32, in milliseconds.
+_TCP_INFO: Final = struct.Struct("=2xBB4xI40xII")
 
 
 def read_round_trip_us(connection: socket.socket) -> int | None:
@@ -53,6 +53,8 @@ class Silence(NamedTuple):
     unanswered: int
     round_trip_s: float
     """The minimum; 0 if unknown."""
+    backoff_s: float
+    """The pause between two retransmissions, which doubles until one of them is acknowledged."""
 
 
 def enable_keepalive(connection: socket.socket) -> None:
@@ -73,8 +75,8 @@ def read_silence(connection: socket.socket) -> Silence | None:
     """Return None if the connection has been closed."""
     try:
         info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _MIN_RTT.size)
-        retransmits, probes, data_ms, ack_ms = _TCP_INFO.unpack_from(info)
+        retransmits, probes, backoff_us, data_ms, ack_ms = _TCP_INFO.unpack_from(info)
     except (OSError, struct.error):
         return None
     round_trip_us = _decode_round_trip_us(info) or 0
-    return Silence(min(data_ms, ack_ms) / 1000, retransmits + probes, round_trip_us / 1e6)
+    return Silence(min(data_ms, ack_ms) / 1000, retransmits + probes, round_trip_us / 1e6, backoff_us / 1e6)

@@ -151,12 +151,11 @@ class ReachabilityMonitor:
             self.outages.update(others, self.silent, self._context.clock())
 
     def _redial_stalled(self) -> None:
-        samples = {
-            self._connections[sample.name].conn_id: sample for sample in self._read(self._core.stalled)
-        }
+        stalled = list(filter(None, map(self._connections.get, self._core.stalled)))
+        silences = {entry.conn_id: self._runner.silence(entry.conn_id) for entry in stalled}
         self._redialer.update(
-            {conn_id: sample.silence_s for conn_id, sample in samples.items()},
-            {conn_id for conn_id, sample in samples.items() if sample.name in self.silent},
+            {conn_id: silence for conn_id, silence in silences.items() if silence},
+            {entry.conn_id for entry in stalled if entry.remote in self.silent},
         )
 
     async def _accepts(self, address: str) -> bool:

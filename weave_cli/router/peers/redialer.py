@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from weave_cli.daemon.tasks import Tasks
+from weave_cli.host.system.tcp_info import Silence
 
 _PROBE_GAP_S: Final = 0.5
 #: After a short stall, the old connection proves itself within this time, by a keepalive probe or an echo.
@@ -56,16 +57,18 @@ class Redialer:
         self._stalls: dict[int, _Stall] = {}
         self._tasks = Tasks("cannot redial a silent connection")
 
-    def update(self, silences_s: Mapping[int, float], unreachable: Set[int]) -> None:
+    def update(self, silences: Mapping[int, Silence], unreachable: Set[int]) -> None:
         """Take the silence of each stalled connection. `unreachable` ones have no echoes either."""
-        for conn_id in silences_s.keys() - self._stalls.keys():
+        for conn_id in silences.keys() - self._stalls.keys():
             if self._list_addresses(conn_id):
                 self._stalls[conn_id] = _Stall()
                 self._tasks.start(self._follow(conn_id))
         for conn_id, stall in self._stalls.items():
-            stall.is_ongoing = conn_id in silences_s
+            stall.is_ongoing = conn_id in silences
             stall.is_unreachable = conn_id in unreachable
-            stall.is_long |= silences_s.get(conn_id, 0) >= _LONG_STALL_S
+            if silence := silences.get(conn_id):
+                # Short stalls add up if they hit each retransmission, although packets arrive in between.
+                stall.is_long |= max(silence.seconds, silence.backoff_s) >= _LONG_STALL_S
 
     def stop(self) -> None:
         self._tasks.cancel()

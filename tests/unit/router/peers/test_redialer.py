@@ -9,10 +9,11 @@ from math import inf
 import pytest
 
 from tests.sim.event_loop import SimulatedLoop
+from weave_cli.host.system.tcp_info import Silence
 from weave_cli.router.peers.redialer import Redialer
 
 
-def list_redials(link_at, echo_at, tcp_at):
+def list_redials(link_at, echo_at, tcp_at, backoff_s=0.2):
     """The link fails at 0. The arguments say when new connections, echoes and the old one work again."""
     now = 0.0
     redials = []
@@ -28,7 +29,8 @@ def list_redials(link_at, echo_at, tcp_at):
 
     def check():
         is_stalled = now < tcp_at and not redials
-        redialer.update({1: now} if is_stalled else {}, {1} if is_stalled and now < echo_at else set())
+        silence = Silence(seconds=now, unanswered=2, round_trip_s=0, backoff_s=backoff_s)
+        redialer.update({1: silence} if is_stalled else {}, {1} if is_stalled and now < echo_at else set())
 
     redialer = Redialer(
         list_addresses=lambda _: [] if redials else ["server"],
@@ -62,3 +64,9 @@ def test_connection_is_kept(link_at, echo_at, tcp_at):
 def test_connection_is_replaced(link_at, echo_at, tcp_at, latest):
     (redialled_at,) = list_redials(link_at, echo_at, tcp_at)
     assert link_at < redialled_at < latest
+
+
+def test_short_stall_replaces_a_connection_only_after_a_long_backoff():
+    assert list_redials(4, 4, 5, backoff_s=6.4) == []
+    (redialled_at,) = list_redials(4, 4, 5, backoff_s=12.8)
+    assert 4 < redialled_at < 7

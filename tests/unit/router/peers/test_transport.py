@@ -257,7 +257,9 @@ async def test_with_many_neighbours_the_first_probe_is_later_unless_one_is_watch
     monkeypatch.setattr("weave_cli.router.peers.mesh_runner.choose_idle_s", lambda count: 3)
     async with connected_peers() as (host1, _):
         (link,) = host1.links
-        monkeypatch.setattr(link, "silence", lambda: Silence(seconds=10, unanswered=0, round_trip_s=0))
+        monkeypatch.setattr(
+            link, "silence", lambda: Silence(seconds=10, unanswered=0, round_trip_s=0, backoff_s=0)
+        )
 
         def read_idle_s() -> int:
             (connection,) = host1.node.connections()
