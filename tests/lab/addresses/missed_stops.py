@@ -14,6 +14,8 @@ from tests.lab.addresses.random_steps import Part, Round
 
 #: The router's own check ends it, so the lab's faster reconciliation in the plugin does not help.
 _NOTICED_AFTER_S: Final = 120.0
+#: Until the plugin's second reconciliation, the interfaces of the missed containers keep the bridge in use.
+_CLEANED_AFTER_S: Final = 24.0
 
 
 class MissedStops:
@@ -32,9 +34,10 @@ class MissedStops:
                 runs = (other for other in steps if other.host == step.host and "docker run" in other.command)
                 for network in _list_used_networks(host) | {run.network for run in runs}:
                     self._missed_at[host.name, network] = now
-        for host in after:
-            for network in _list_used_networks(host):
-                self._missed_at.pop((host.name, network), None)
+        used = {(host.name, network) for host in after for network in _list_used_networks(host)}
+        for key in used & self._missed_at.keys():
+            if now - self._missed_at[key] > _CLEANED_AFTER_S:
+                del self._missed_at[key]
 
     def list_recent(self, now: float) -> set[tuple[str, str]]:
         """Each host whose plugin may still report a network as used, with that network."""

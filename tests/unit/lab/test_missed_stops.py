@@ -28,12 +28,13 @@ def test_the_last_container_has_gone(step, later_s, expected):
     assert stops.list_recent(later_s) == expected
 
 
-def test_a_new_container_ends_the_excuse():
+@pytest.mark.parametrize(("seen_at", "expected"), [(6, {_WEAVE}), (25, set())])
+def test_a_container_ends_the_excuse_once_the_stale_interfaces_are_gone(seen_at, expected):
     stops = MissedStops()
     kill, start = parse_rounds("host1! kill-engine\nhost1$ docker start a1")
     stops.note_round(kill, [make_host(1, DB)], [make_host(1)], now=0)
-    stops.note_round(start, [make_host(1)], [make_host(1, DB)], now=1)
-    assert not stops.list_recent(2)
+    stops.note_round(start, [make_host(1)], [make_host(1, DB)], now=seen_at)
+    assert stops.list_recent(seen_at + 1) == expected
 
 
 @pytest.mark.parametrize(("number", "expected"), [(1, {_WEAVE}), (2, set())])
