@@ -38,7 +38,7 @@ def _fails_to_restart(container: Container, hosts: Iterable[Host]) -> bool:
     )
 
 
-def find_moved(before: Iterable[Host], after: Sequence[Host], excused: Collection[str]) -> Iterator[Fault]:
+def find_moved(before: Sequence[Host], after: Sequence[Host], excused: Collection[str]) -> Iterator[Fault]:
     """Restarted or replaced containers that have another address although the previous one is free."""
     used = {
         address
@@ -54,6 +54,8 @@ def find_moved(before: Iterable[Host], after: Sequence[Host], excused: Collectio
         if endpoint.former and not endpoint.wanted and container.name not in excused
     }
     for host in after:
+        # The start can use up the host's reserve, and the next one may include the previous address.
+        states = [host, *(earlier for earlier in before if earlier.name == host.name)]
         for container in host.containers:
             for endpoint in container.endpoints:
                 old = former.get((container.name, endpoint.network))
@@ -61,7 +63,7 @@ def find_moved(before: Iterable[Host], after: Sequence[Host], excused: Collectio
                     old
                     and endpoint.address not in ("", endpoint.wanted, old)
                     and old not in used
-                    and not _is_elsewhere(old, host)
+                    and not any(_is_elsewhere(old, state) for state in states)
                 ):
                     yield Fault(
                         rule="moved",

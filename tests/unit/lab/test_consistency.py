@@ -155,6 +155,12 @@ def test_a_container_that_came_back_with_another_address() -> None:
         assert not list(find_moved(before, [taken], ())), "another container has it"
 
 
+def test_a_container_may_move_if_another_host_owned_its_address_at_the_start() -> None:
+    foreign = (RingPart(first=FIRST, size=64, peer="p2"),)
+    before = [replace(make_host(1, stopped(WEB)), ring=foreign)]
+    assert not list(find_moved(before, [make_host(1, running("b1", "10.32.0.7"))], ()))
+
+
 def test_a_start_may_meet_the_restart_of_a_container_whose_address_is_taken() -> None:
     before = [make_host(1, stopped(DB), stopped(WEB))]
     here = make_host(1, stopped(DB), WEB)
