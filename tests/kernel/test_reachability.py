@@ -107,7 +107,7 @@ def test_connection_is_replaced_if_short_stalls_add_up_to_a_long_backoff(
         one.host.cut()
         gossip(one)  # on a slow machine, the first message has got through
         eventually(lambda: read_tcp(one, "rto") > 12000 or is_replaced(), one.log)
-        time.sleep(1)  # the router samples the connection five times a second
+        time.sleep(2)  # until then, the retransmission does not count as lost
         one.host.heal()
         for _ in range(10):  # a silence of 12 s would be another reason for a replacement
             if not is_replaced():

@@ -34,3 +34,21 @@ def test_unplugged_host_is_silent_and_keeps_its_connection(underlay: Underlay) -
             connection.sendall(b"still here")
             assert accepted.recv(10) == b"still here"
     assert read_silence(connection) is None
+
+
+def test_backoff_counts_only_while_a_retransmission_is_overdue(underlay: Underlay) -> None:
+    local, remote = underlay.host(), underlay.host()
+    with call_in(remote.namespace, lambda: socket.create_server((remote.address, 6783))):
+        connection = call_in(local.namespace, lambda: socket.create_connection((remote.address, 6783)))
+        with connection:
+
+            def read_backoff_s() -> float:
+                silence = read_silence(connection)
+                assert silence is not None
+                return silence.backoff_s
+
+            assert read_backoff_s() == 0
+            remote.cut()
+            connection.sendall(b"lost")
+            eventually(lambda: read_backoff_s() > 3, lambda: "no retransmission was lost")
+            eventually(lambda: read_backoff_s() == 0, lambda: "the next retransmission counts at once")

@@ -20,8 +20,10 @@ _PROBE_INTERVAL_S: Final = 1
 _MAX_PROBES: Final = 127
 
 #: From struct tcp_info in linux/tcp.h: `tcpi_retransmits` and `tcpi_probes`, u8; `tcpi_rto`, u32, in
-#: microseconds; `tcpi_last_data_recv` and `tcpi_last_ack_recv`, u32, in milliseconds.
-_TCP_INFO: Final = struct.Struct("=2xBB4xI40xII")
+#: microseconds; `tcpi_last_data_sent`, `tcpi_last_data_recv` and `tcpi_last_ack_recv`, u32, in milliseconds.
+_TCP_INFO: Final = struct.Struct("=2xBB4xI32xI4xII")
+#: The kernel doubles its timeout as it retransmits. Until this time has passed, the packet may still arrive.
+_LOST_AFTER_MS: Final = 1000
 
 
 def read_round_trip_us(connection: socket.socket) -> int | None:
@@ -54,7 +56,7 @@ class Silence(NamedTuple):
     round_trip_s: float
     """The minimum; 0 if unknown."""
     backoff_s: float
-    """The pause between two retransmissions, which doubles until one of them is acknowledged."""
+    """The pause between a lost retransmission and the next one; 0 unless the last one was lost."""
 
 
 def enable_keepalive(connection: socket.socket) -> None:
@@ -75,8 +77,14 @@ def read_silence(connection: socket.socket) -> Silence | None:
     """Return None if the connection has been closed."""
     try:
         info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _MIN_RTT.size)
-        retransmits, probes, backoff_us, data_ms, ack_ms = _TCP_INFO.unpack_from(info)
+        retransmits, probes, timeout_us, sent_ms, data_ms, ack_ms = _TCP_INFO.unpack_from(info)
     except (OSError, struct.error):
         return None
     round_trip_us = _decode_round_trip_us(info) or 0
-    return Silence(min(data_ms, ack_ms) / 1000, retransmits + probes, round_trip_us / 1e6, backoff_us / 1e6)
+    is_lost = retransmits > 0 and sent_ms >= _LOST_AFTER_MS
+    return Silence(
+        seconds=min(data_ms, ack_ms) / 1000,
+        unanswered=retransmits + probes,
+        round_trip_s=round_trip_us / 1e6,
+        backoff_s=timeout_us / 1e6 if is_lost else 0,
+    )

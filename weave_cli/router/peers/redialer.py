@@ -4,6 +4,8 @@ A NAT that has lost its mappings may drop the connection's packets without a res
 wait for their timeout.
 
 The old connection first gets time to recover, because a replacement interrupts sleeve for a few round trips.
+
+Only the sender sees TCP's backoff. If it has no address to dial, its messages wait for the retransmission.
 """
 
 from __future__ import annotations
