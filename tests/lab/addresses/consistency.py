@@ -42,6 +42,8 @@ class Endpoint:
     """From `--ip`."""
     former: str = ""
     """The last address, which a stopped container keeps."""
+    was_pruned: bool = False
+    """The network was removed since the container ran, so its last address is only a preference."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -210,11 +212,12 @@ def _find_granted_twice(hosts: Sequence[Host]) -> Iterator[Fault]:
 def _find_taken(hosts: Sequence[Host]) -> Iterator[Fault]:
     """The address of a stopped container goes only to one that requests it explicitly, or takes its name."""
     reserved = {
-        address: (host.name, container.name)
+        endpoint.former: (host.name, container.name)
         for host in hosts
         for container in host.containers
         if not container.is_running
-        for address in container.kept
+        for endpoint in container.endpoints
+        if endpoint.former and not endpoint.was_pruned
     }
     for host in hosts:
         for container in host.containers:

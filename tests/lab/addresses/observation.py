@@ -106,6 +106,8 @@ class Observer:
         self._host = host
         self._former: dict[tuple[str, str], str] = {}
         """Addresses that containers last had on a network."""
+        self._network_ids: dict[tuple[str, str], str] = {}
+        """The IDs that those networks had then."""
         self._maybe_kept: dict[str, frozenset[str]] = {}
         """See `Container.maybe_kept`; by container ID."""
         self._starts = {_NEVER}
@@ -180,7 +182,7 @@ class Observer:
         finally:
             docker.close()
             router.close()
-        self._remember(containers)
+        self._remember(containers, networks)
         self._starts |= {details["State"]["StartedAt"] for details in inspected if details["State"]["Pid"]}
         devices, bridge_mtu = self._inside("/proc/1/ns/net", lambda: (dump_interfaces(), read_mtu(BRIDGE)))
         peer = report["Router"]["Name"]
@@ -226,17 +228,23 @@ class Observer:
             overlapping_networks=frozenset(row["Network"] for row in report.get("OverlappingNetworks", ())),
         )
 
-    def _remember(self, containers: Sequence[Container]) -> None:
+    def _remember(self, containers: Sequence[Container], networks: Mapping[str, Any]) -> None:
         """A stopped container keeps its address until it leaves the network, or another one takes it."""
         self._former = {
             (container.id, endpoint.network): endpoint.former
             for container in containers
             for endpoint in container.endpoints
         }
+        self._network_ids |= {
+            (container.id, endpoint.network): networks[endpoint.network]["Id"]
+            for container in containers
+            for endpoint in container.endpoints
+            if container.is_running
+        }
         self._maybe_kept = {container.id: list_maybe_kept(container, containers) for container in containers}
 
     def _container(
-        self, details: Mapping[str, Any], networks: Collection[str], endpoints: Collection[str]
+        self, details: Mapping[str, Any], networks: Mapping[str, Any], endpoints: Collection[str]
     ) -> Container:
         """endpoints: the IDs that exist. Docker 20.10 also remembers those of failed connects."""
         state, container_id = details["State"], details["Id"]
@@ -268,6 +276,8 @@ class Observer:
                     wanted=(entry["IPAMConfig"] or {}).get("IPv4Address") or "",
                     # While it is being started, it may still fail on its next network.
                     former=(entry["IPAddress"] if pid else "") or self._former.get((container_id, name), ""),
+                    was_pruned=not pid
+                    and self._network_ids.get((container_id, name)) != networks[name]["Id"],
                 )
                 for name, entry in known.items()
                 if name in networks  # a container that has not been started has no id of it

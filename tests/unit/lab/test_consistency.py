@@ -55,6 +55,8 @@ def test_the_address_of_a_stopped_container_is_taken() -> None:
     assert rules(make_host(1, stopped(DB), thief)) == {"taken"}
     assert rules(make_host(1, stopped(DB), running("b1", "10.32.0.5", wanted="10.32.0.5"))) == set()
     assert rules(make_host(1, replace(stopped(DB), name="b1-old"), thief)) == set()
+    pruned = tuple(replace(endpoint, was_pruned=True) for endpoint in stopped(WEB).endpoints)
+    assert rules(make_host(1, replace(stopped(WEB), endpoints=pruned), running("c1", "10.32.0.6"))) == set()
 
 
 @pytest.mark.parametrize(
