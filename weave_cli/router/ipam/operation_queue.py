@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import random
 from collections import deque
+from functools import partial
 from typing import Final
 
 from weave_cli.base.names import PeerName
@@ -22,6 +23,8 @@ from weave_cli.router_api.error_reasons import Reason
 
 #: After this many, an allocation stops asking for space: two hosts could exchange such addresses forever.
 _MAX_UNUSABLE_GRANTS: Final = 8
+#: No event says that an address is no longer unsafe, and the next tick may come after the caller's deadline.
+_RECHECK_S: Final = 0.25
 
 
 class OperationQueue:
@@ -35,6 +38,8 @@ class OperationQueue:
         self._ring_waits: list[int] = []
         self.claims = ClaimQueue(pool, messenger, self.outcomes.append)
         self.allocations: list[PendingAllocation] = []
+        self.recheck_at: float | None = None
+        """When to call `recheck`, because an allocation has passed over free addresses."""
 
     @property
     def is_waiting(self) -> bool:
@@ -80,16 +85,31 @@ class OperationQueue:
 
     def tick(self, now: float) -> None:
         """Called every few seconds: repeat space requests that were denied or not answered."""
-        if not self._messenger.is_waiting_for_peer and self._messenger.may_allocate():
-            self.allocations = [
-                pending for pending in self.allocations if not self._use_free(pending, is_last_resort=True)
-            ]
+        self._serve_locally(is_last_resort=True)
         self._requester.reset()
         for claim in self.claims.pending:
             claim.asked = None
         for pending in self.allocations:
             pending.unusable_grants = 0
         self.retry(now)
+
+    def recheck(self, now: float) -> None:
+        """Serve the allocations whose free addresses have become safe, if that is due. Asks no peer."""
+        if self.recheck_at is None or now < self.recheck_at:
+            return
+        self.recheck_at = None
+        self._serve_locally(is_last_resort=False)
+        for pending in self.allocations:
+            self._plan_recheck(pending, now)
+
+    def _plan_recheck(self, pending: PendingAllocation, now: float) -> None:
+        if self.recheck_at is None and pending.find_unsafe is not None and self._has_unusable(pending):
+            self.recheck_at = now + _RECHECK_S
+
+    def _serve_locally(self, *, is_last_resort: bool) -> None:
+        if not self._messenger.is_waiting_for_peer and self._messenger.may_allocate():
+            use_free = partial(self._use_free, is_last_resort=is_last_resort)
+            self.allocations = [pending for pending in self.allocations if not use_free(pending)]
 
     def on_gained(self, now: float) -> None:
         """Retry after this peer has gained space."""
@@ -151,7 +171,10 @@ class OperationQueue:
             messenger.begin_election(now)
         if not pool.has_ring or messenger.is_waiting_for_peer or not messenger.may_allocate():
             return False
-        return self._use_free(pending) or self._ask_for_space(pending)
+        if self._use_free(pending):
+            return True
+        self._plan_recheck(pending, now)
+        return self._ask_for_space(pending)
 
     def _ask_for_space(self, pending: PendingAllocation) -> bool:
         """Ask the next peer, and return whether an address of last resort has served the allocation.

@@ -365,13 +365,15 @@ class RingPeer(Gossiper):
     # Retries
 
     def next_wake(self) -> float | None:
-        return earliest(self._retry_at, self._peer_deadline, self.reserves.next_wake())
+        recheck_at = self._operations.recheck_at
+        return earliest(self._retry_at, recheck_at, self._peer_deadline, self.reserves.next_wake())
 
     def on_wake(self, now: float) -> None:
         """Retry pending operations, and propose again while there is no ring."""
         if self._peer_deadline is not None and now >= self._peer_deadline:
             log.warning("no other host has connected: allocating addresses from this host's records")
             self._end_wait_for_peer(now)
+        self._operations.recheck(now)
         self.reserves.on_wake(now)
         if self._retry_at is None or now < self._retry_at:
             return
