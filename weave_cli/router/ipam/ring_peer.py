@@ -373,7 +373,9 @@ class RingPeer(Gossiper):
         if self._peer_deadline is not None and now >= self._peer_deadline:
             log.warning("no other host has connected: allocating addresses from this host's records")
             self._end_wait_for_peer(now)
-        self._operations.recheck(now)
+        if self._operations.recheck_at is not None:
+            self._refuse_pending_if_blocked()
+            self._operations.recheck(now)
         self.reserves.on_wake(now)
         if self._retry_at is None or now < self._retry_at:
             return

@@ -173,10 +173,8 @@ async def test_the_status_names_the_host_for_which_the_remaining_addresses_are_w
     assert "withheld" not in await host.call("GET", "/ipinfo/status")
 
 
-@pytest.mark.parametrize("delay_s", [1, 3])
-async def test_a_waiting_request_is_served_as_soon_as_addresses_are_no_longer_withheld(mesh, delay_s):
-    """Otherwise the plugin's deadline could pass in between, and it would say that the subnet is full."""
-    host, away = await mesh.launch(2)
+async def request_withheld_addresses(host, away):
+    """Stop the second host, and return requests of which some wait for it."""
     halves = {"shop": "192.168.50.0/29", "blog": "192.168.50.8/29"}
     for name, subnet in halves.items():
         await host.create_network(name, subnet)
@@ -186,12 +184,31 @@ async def test_a_waiting_request_is_served_as_soon_as_addresses_are_no_longer_wi
     for name in halves:
         await host.call("DELETE", f"/network/{name}")
     await host.create_network("wiki", "192.168.50.0/28")
-    requests = [asyncio.create_task(host.call("POST", "/ip/_/192.168.50.0/28")) for _ in range(8)]
+    return [asyncio.create_task(host.call("POST", "/ip/_/192.168.50.0/28")) for _ in range(8)]
+
+
+@pytest.mark.parametrize("delay_s", [1, 3])
+async def test_a_waiting_request_is_served_as_soon_as_addresses_are_no_longer_withheld(mesh, delay_s):
+    """Otherwise the plugin's deadline could pass in between, and it would say that the subnet is full."""
+    host, away = await mesh.launch(2)
+    requests = await request_withheld_addresses(host, away)
     await asyncio.sleep(delay_s)
     await away.start()
     await eventually(lambda: not host.router.addresses.explain_withheld())
     _, waiting = await asyncio.wait(requests, timeout=0.6)
     assert not waiting
+
+
+async def test_a_host_that_is_blocked_meanwhile_hands_out_no_withheld_address(mesh, monkeypatch):
+    host, away = await mesh.launch(2)
+    requests = await request_withheld_addresses(host, away)
+    await away.start()
+    _, waiting = await asyncio.wait(requests, timeout=2)
+    assert waiting
+    monkeypatch.setattr(host.router.addresses._allocator, "blocked_reason", lambda: "taken over")
+    for request in waiting:
+        with pytest.raises(ApiError, match="taken over"):
+            await request
 
 
 async def test_former_addresses_are_allocated_once_the_other_host_follows_the_change(mesh):
