@@ -151,8 +151,8 @@ async def test_addresses_that_an_absent_host_may_use_differently_are_withheld(me
         await host.call("PUT", "/ip/_/192.168.50.5/16")
 
 
-async def test_the_status_names_the_host_for_which_the_remaining_addresses_are_withheld(mesh):
-    host, away = await mesh.launch(2)
+async def withhold_addresses(host, away):
+    """Stop the second host, and create a network of which it may use some addresses differently."""
     halves = {"shop": "192.168.50.0/29", "blog": "192.168.50.8/29"}
     for name, subnet in halves.items():
         await host.create_network(name, subnet)
@@ -162,9 +162,18 @@ async def test_the_status_names_the_host_for_which_the_remaining_addresses_are_w
     for name in halves:
         await host.call("DELETE", f"/network/{name}")
     await host.create_network("wiki", "192.168.50.0/28")  # at most one half keeps its counterparts
+
+
+def request_addresses(host):
+    return [asyncio.create_task(host.call("POST", "/ip/_/192.168.50.0/28")) for _ in range(8)]
+
+
+async def test_the_status_names_the_host_for_which_the_remaining_addresses_are_withheld(mesh):
+    host, away = await mesh.launch(2)
+    await withhold_addresses(host, away)
     assert "withheld" not in await host.call("GET", "/ipinfo/status")
 
-    requests = [asyncio.create_task(host.call("POST", "/ip/_/192.168.50.0/28")) for _ in range(8)]
+    requests = request_addresses(host)
     await settle()
     reasons = (await host.call("GET", "/ipinfo/status"))["withheld"]
     assert "may be in use on host2, which still has the subnet" in reasons["192.168.50.0/28"]
@@ -173,25 +182,12 @@ async def test_the_status_names_the_host_for_which_the_remaining_addresses_are_w
     assert "withheld" not in await host.call("GET", "/ipinfo/status")
 
 
-async def request_withheld_addresses(host, away):
-    """Stop the second host, and return requests of which some wait for it."""
-    halves = {"shop": "192.168.50.0/29", "blog": "192.168.50.8/29"}
-    for name, subnet in halves.items():
-        await host.create_network(name, subnet)
-    await settle()
-    await away.stop()
-    await eventually(lambda: not host.knows(away))
-    for name in halves:
-        await host.call("DELETE", f"/network/{name}")
-    await host.create_network("wiki", "192.168.50.0/28")
-    return [asyncio.create_task(host.call("POST", "/ip/_/192.168.50.0/28")) for _ in range(8)]
-
-
 @pytest.mark.parametrize("delay_s", [1, 3])
 async def test_a_waiting_request_is_served_as_soon_as_addresses_are_no_longer_withheld(mesh, delay_s):
     """Otherwise the plugin's deadline could pass in between, and it would say that the subnet is full."""
     host, away = await mesh.launch(2)
-    requests = await request_withheld_addresses(host, away)
+    await withhold_addresses(host, away)
+    requests = request_addresses(host)
     await asyncio.sleep(delay_s)
     await away.start()
     await eventually(lambda: not host.router.addresses.explain_withheld())
@@ -201,7 +197,8 @@ async def test_a_waiting_request_is_served_as_soon_as_addresses_are_no_longer_wi
 
 async def test_a_host_that_is_blocked_meanwhile_hands_out_no_withheld_address(mesh, monkeypatch):
     host, away = await mesh.launch(2)
-    requests = await request_withheld_addresses(host, away)
+    await withhold_addresses(host, away)
+    requests = request_addresses(host)
     await away.start()
     _, waiting = await asyncio.wait(requests, timeout=2)
     assert waiting
