@@ -81,18 +81,24 @@ def gossip(router: Router) -> None:
     assert router.ask("PUT", f"/realm/{uuid4().hex}")[0] == 200
 
 
-@pytest.mark.acts("redial a silent connection")
+@pytest.mark.parametrize(
+    ("has_dialled", "message"),
+    [(True, "a new connection replaces it"), (False, "waiting for the peer to dial again")],
+    ids=["sender has dialled", "sender has accepted"],
+)
+@pytest.mark.acts("redial a silent connection", "close a delayed connection")
 def test_connection_is_replaced_if_short_stalls_add_up_to_a_long_backoff(
-    underlay: Underlay, tmp_path: Path
+    underlay: Underlay, tmp_path: Path, has_dialled: bool, message: str
 ) -> None:
     """Between the stalls, only the other host sends data. That ends the silence, but not the backoff."""
     one, two = (Router(underlay.host(), tmp_path / name, is_forked=True) for name in ("one", "two"))
+    listener, dialler = (two, one) if has_dialled else (one, two)
 
     def is_replaced() -> bool:
-        return "a new connection replaces it" in one.log()
+        return message in one.log()
 
     with ExitStack() as stack:
-        for router, targets in ((two, []), (one, [two.host.address])):
+        for router, targets in ((listener, []), (dialler, [listener.host.address])):
             router.start(password_option(router, "a long enough password"), *targets)
             stack.callback(router.kill)
         eventually(lambda: "established" in connections(one), one.log)
@@ -104,16 +110,17 @@ def test_connection_is_replaced_if_short_stalls_add_up_to_a_long_backoff(
         one.host.heal()
         gossip(two)
         eventually(lambda: read_tcp(one, "bytes_received") != received, one.log)
+        eventually(lambda: not read_tcp(two, "unacked"), two.log)  # or it would back off too
         one.host.cut()
         gossip(one)  # on a slow machine, the first message has got through
         eventually(lambda: read_tcp(one, "rto") > 12000 or is_replaced(), one.log)
-        time.sleep(2)  # until then, the retransmission does not count as lost
         one.host.heal()
-        for _ in range(10):  # a silence of 12 s would be another reason for a replacement
+        for _ in range(20):  # silence would be another reason for a replacement
             if not is_replaced():
                 gossip(two)
-                time.sleep(3)
+                time.sleep(1)
         assert is_replaced(), logs_of(one, two)
+        eventually(lambda: "established" in connections(one), lambda: logs_of(one, two))
 
 
 @pytest.mark.night

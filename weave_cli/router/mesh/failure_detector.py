@@ -9,6 +9,8 @@ from typing import Final
 
 #: The kernel sends keepalive probes after one and two seconds; the rest is time for the second reply.
 SILENCE_LIMIT_S: Final = 2.2
+#: After a longer stall, TCP at either end may wait as long again before it retransmits.
+LONG_STALL_S: Final = 12.0
 #: How long the containers of a host are assumed to run after its router has stopped.
 RESTART_S: Final = 30.0
 #: One packet may simply be lost.

@@ -65,6 +65,8 @@ class Sample(NamedTuple):
     """The minimum, which excludes queues."""
     echo_age_s: float | None
     """The age of its last UDP echo reply; None if it cannot send any."""
+    backoff_s: float
+    """The pause after a lost retransmission, or 0."""
 
 
 class Actions(NamedTuple):

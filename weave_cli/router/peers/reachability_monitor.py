@@ -24,6 +24,7 @@ from weave_cli.router.context import RouterContext
 from weave_cli.router.datapath.datapath import DataPath
 from weave_cli.router.datapath.sleeve.connection import SleeveConnection
 from weave_cli.router.mesh import witnesses
+from weave_cli.router.mesh.backoff_watch import BackoffWatch
 from weave_cli.router.mesh.failure_detector import RESTART_S
 from weave_cli.router.mesh.local_peer import LocalConnection
 from weave_cli.router.mesh.outages import OutageHistory
@@ -64,6 +65,7 @@ class ReachabilityMonitor:
         self._redialer = Redialer(
             list_addresses=self._node.list_redial_addresses, accepts=self._accepts, redial=self._redial
         )
+        self._backoffs = BackoffWatch()
         self._core = Reachability(self._node, self._read, random.Random())
         self._node.open_channel(witnesses.CHANNEL, self._core.witnesses)
         self.silent: frozenset[PeerName] = frozenset()
@@ -108,7 +110,14 @@ class ReachabilityMonitor:
             if connection and (silence := self._runner.silence(connection.conn_id)):
                 sleeve = sleeves.get(connection.conn_id)
                 echo_age_s = sleeve.echo_age_s(now) if sleeve else None
-                yield Sample(name, silence.seconds, silence.unanswered, silence.round_trip_s, echo_age_s)
+                yield Sample(
+                    name,
+                    silence.seconds,
+                    silence.unanswered,
+                    silence.round_trip_s,
+                    echo_age_s,
+                    silence.backoff_s,
+                )
 
     def _check(self) -> None:
         overlays = self._datapath.connections
@@ -117,6 +126,7 @@ class ReachabilityMonitor:
             self._timer.start(delay_s)
         self._report()
         self._record_outages()
+        self._close_delayed(set(echo))
         self._redial_stalled()
         for connection in filter(None, map(self._connections.get, echo)):
             overlays.sleeve.drive(connection.conn_id, SleeveConnection.request_echo)
@@ -150,8 +160,16 @@ class ReachabilityMonitor:
             _, *others = self._node.peers()
             self.outages.update(others, self.silent, self._context.clock())
 
+    def _close_delayed(self, late: Set[PeerName]) -> None:
+        delayed = self._backoffs.check(self._read(late), asyncio.get_running_loop().time())
+        for connection in filter(None, map(self._connections.get, delayed)):
+            if self._node.may_close_for_redial(connection.conn_id):
+                failure = Failure("messages are delayed after outages: waiting for the peer to dial again")
+                self._runner.close_connection(connection.conn_id, failure)
+
     def _redial_stalled(self) -> None:
-        stalled = list(filter(None, map(self._connections.get, self._core.stalled)))
+        names = self._core.stalled | self._backoffs.backed_off
+        stalled = list(filter(None, map(self._connections.get, names)))
         silences = {entry.conn_id: self._runner.silence(entry.conn_id) for entry in stalled}
         self._redialer.update(
             {conn_id: silence for conn_id, silence in silences.items() if silence},

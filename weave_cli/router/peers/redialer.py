@@ -4,8 +4,6 @@ A NAT that has lost its mappings may drop the connection's packets without a res
 wait for their timeout.
 
 The old connection first gets time to recover, because a replacement interrupts sleeve for a few round trips.
-
-Only the sender sees TCP's backoff. If it has no address to dial, its messages wait for the retransmission.
 """
 
 from __future__ import annotations
@@ -17,14 +15,13 @@ from typing import Final
 
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.system.tcp_info import Silence
+from weave_cli.router.mesh.failure_detector import LONG_STALL_S
 
 _PROBE_GAP_S: Final = 0.5
 #: After a short stall, the old connection proves itself within this time, by a keepalive probe or an echo.
 _RECOVERY_S: Final = 1.5
 #: Time for an attempt, before the next probe.
 _ATTEMPT_S: Final = 5.0
-#: After a longer stall, TCP at either end may wait as long again before it retransmits.
-_LONG_STALL_S: Final = 12.0
 
 
 @dataclass(slots=True)
@@ -60,7 +57,7 @@ class Redialer:
         self._tasks = Tasks("cannot redial a silent connection")
 
     def update(self, silences: Mapping[int, Silence], unreachable: Set[int]) -> None:
-        """Take the silence of each stalled connection. `unreachable` ones have no echoes either."""
+        """Take the silence of each stalled or backed-off connection. `unreachable` ones have no echoes."""
         for conn_id in silences.keys() - self._stalls.keys():
             if self._list_addresses(conn_id):
                 self._stalls[conn_id] = _Stall()
@@ -69,8 +66,7 @@ class Redialer:
             stall.is_ongoing = conn_id in silences
             stall.is_unreachable = conn_id in unreachable
             if silence := silences.get(conn_id):
-                # Short stalls add up if they hit each retransmission, although packets arrive in between.
-                stall.is_long |= max(silence.seconds, silence.backoff_s) >= _LONG_STALL_S
+                stall.is_long |= max(silence.seconds, silence.backoff_s) >= LONG_STALL_S
 
     def stop(self) -> None:
         self._tasks.cancel()
