@@ -128,6 +128,8 @@ class Circumstances:
     """The hosts that were absent until just before the round."""
     missed_stops: Collection[tuple[str, str]]
     """The names of a host and of a network that it may wrongly report as used."""
+    placements: Collection[Placement]
+    """See `list_placements_in_use`; as they were before the round."""
 
     @property
     def absent(self) -> set[int]:
@@ -136,6 +138,20 @@ class Circumstances:
 
     def list_others(self, step: Step) -> list[Step]:
         return [other for other in self.steps if other is not step]
+
+
+def list_placements_in_use(earlier: Iterable[Placement], hosts: Sequence[Host]) -> set[Placement]:
+    """The current placements, and those earlier ones of which a host still has the subnet or an address."""
+    subnets = {IPv4Network(subnet) for host in hosts for subnet in host.subnets.values()}
+    owned = {address for host in hosts for addresses in host.owned.values() for address in addresses}
+    return {
+        *(placement for host in hosts for placement in host.networks.values()),
+        *(
+            placement
+            for placement in earlier
+            if placement.subnet in subnets or any(map(placement.has, owned))
+        ),
+    }
 
 
 def is_excused(step: Step, error: str, circumstances: Circumstances) -> bool:
@@ -199,7 +215,8 @@ def _is_address_in_use(step: Step, error: str, circumstances: Circumstances) -> 
     # A container with `--rm` leaves no trace if its start fails.
     held |= {other.address for other in circumstances.list_others(step) if "--rm" in other.command} - {""}
     # The block of a changing network may lie in the default subnet.
-    placements = {placement for host in hosts for placement in host.networks.values()}
+    placements = {placement for host in circumstances.after for placement in host.networks.values()}
+    placements.update(circumstances.placements)
     named = _add_counterparts({match[1]}, placements)
     return bool(named & _add_counterparts(wanted, placements) & _add_counterparts(held, placements))
 

@@ -13,7 +13,7 @@ from typing import Any, Final
 from tests.lab.addresses.consistency import EVENTUAL, IMMEDIATE, Fault, Host, find_faults
 from tests.lab.addresses.crashes import CrashError, attempt, check_no_crash, require
 from tests.lab.addresses.duplicates import DuplicateJudge, describe_reports, resolve_duplicate
-from tests.lab.addresses.excuses import Circumstances, is_excused
+from tests.lab.addresses.excuses import Circumstances, is_excused, list_placements_in_use
 from tests.lab.addresses.missed_stops import MissedStops
 from tests.lab.addresses.observation import ObservationError, Observer
 from tests.lab.addresses.probes import INTERVAL_S, Pair, find_unreached, is_joined_across, warm_caches
@@ -44,6 +44,7 @@ from tests.lab.operations import at_once, networks, report, wait_for_connections
 from tests.lab.recreate import RECREATE
 from tests.lab.shell import CommandError
 from tests.lab.stored_config import LOSE_VOLUME
+from tests.placements import Placement
 
 #: The plugin reconciles every 12 s instead of every minute. That is also how long it waits before it removes
 #: an orphan, so it must exceed the 10 s that one of Docker's calls may take.
@@ -92,6 +93,7 @@ class Runner:
         """The log lines in which a plugin has released the addresses of stopped containers."""
         self._since: dict[Fault, float] = {}
         """When each fault was first seen, for those that are there now."""
+        self._placements: set[Placement] = set()
         self._judge = DuplicateJudge()
         self._missed_stops = MissedStops()
         self.rounds: list[Round] = []
@@ -143,6 +145,7 @@ class Runner:
         self.seen = self._settle(others, before, _DISRUPTED_S if is_disrupted else _SETTLE_S)
         self._check_logs(steps)
         self._missed_stops.note_round(others, before, self.seen, time.monotonic())
+        self._placements = list_placements_in_use(self._placements, before)
         circumstances = Circumstances(
             steps=steps,
             before=before,
@@ -150,6 +153,7 @@ class Runner:
             cut=cut | self._cut,
             returning=returning,
             missed_stops=self._missed_stops.list_recent(began),
+            placements=self._placements,
         )
         self._absent_at |= dict.fromkeys(circumstances.absent, time.monotonic())
         if refusals := [

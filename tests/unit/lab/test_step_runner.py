@@ -1,5 +1,6 @@
 """The runner of the random steps fails on invented faults, and accepts an error only with its cause."""
 
+from contextlib import nullcontext
 from dataclasses import replace
 
 import pytest
@@ -120,6 +121,21 @@ def test_an_address_is_in_use_if_its_counterpart_is():
     )
     ScriptedLab(make_hosts(running("b1", "10.32.1.1"))).play(steps, error)
     assert_refusal_fails(steps, error)
+
+
+@pytest.mark.parametrize(
+    ("subnets", "holder", "is_in_use"),
+    [(SUBNETS, "10.32.1.1", True), ({}, "10.48.0.1", True), ({}, "10.32.1.1", False)],
+    ids=["outdated network", "leftover address", "nothing remains"],
+)
+def test_the_block_of_a_removed_network_counts_while_it_is_used(subnets, holder, is_in_use):
+    lab = ScriptedLab(make_hosts())
+    hosts = make_hosts(running("b1", holder))
+    lab.observations = [[replace(host, networks={}, subnets=subnets) for host in hosts]]
+    lab.play(REMOVE)
+    address = "10.32.1.1" if holder == "10.48.0.1" else "10.48.0.1"
+    with nullcontext() if is_in_use else pytest.raises(AssertionError, match="refused without a reason"):
+        lab.play(RUN_FIXED.replace("10.32.0.40", address), f"address {address}/28 already in use")
 
 
 def test_only_a_user_that_was_away_may_undo_a_removal():
