@@ -81,21 +81,17 @@ def gossip(router: Router) -> None:
     assert router.ask("PUT", f"/realm/{uuid4().hex}")[0] == 200
 
 
-@pytest.mark.parametrize(
-    ("has_dialled", "message"),
-    [(True, "a new connection replaces it"), (False, "waiting for the peer to dial again")],
-    ids=["sender has dialled", "sender has accepted"],
-)
-@pytest.mark.acts("redial a silent connection", "close a delayed connection")
+@pytest.mark.parametrize("has_dialled", [True, False], ids=["sender has dialled", "sender has accepted"])
+@pytest.mark.acts("redial a silent connection")
 def test_connection_is_replaced_if_short_stalls_add_up_to_a_long_backoff(
-    underlay: Underlay, tmp_path: Path, has_dialled: bool, message: str
+    underlay: Underlay, tmp_path: Path, has_dialled: bool
 ) -> None:
     """Between the stalls, only the other host sends data. That ends the silence, but not the backoff."""
     one, two = (Router(underlay.host(), tmp_path / name, is_forked=True) for name in ("one", "two"))
     listener, dialler = (two, one) if has_dialled else (one, two)
 
     def is_replaced() -> bool:
-        return message in one.log()
+        return "a new connection replaces it" in one.log()
 
     with ExitStack() as stack:
         for router, targets in ((listener, []), (dialler, [listener.host.address])):

@@ -38,7 +38,7 @@ class Mesh(FakeNetwork):
         for name in names & self.stations[number].node.local_peer.linked:
             key = number, self.numbers[name]
             silence_s, echo_s = self.now - self.acked_at[key], self.now - self.echoed_at[key]
-            yield Sample(name, silence_s, int(silence_s), 0.001, echo_s if self.has_echo else None, 0)
+            yield Sample(name, silence_s, int(silence_s), 0.001, echo_s if self.has_echo else None)
 
     def returns(self, key):
         return set(key) not in self.broken and self.rng.random() < (1 - self.loss) ** 2
@@ -137,7 +137,7 @@ def test_silence_without_unacknowledged_packets_is_no_failure():
     """This happens after this machine was suspended."""
     mesh = Mesh()
     core = Reachability(
-        mesh.stations[1].node, lambda names: [Sample(n, 3600, 1, 0, None, 0) for n in names], mesh.rng
+        mesh.stations[1].node, lambda names: [Sample(n, 3600, 1, 0, None) for n in names], mesh.rng
     )
     assert core.check(0).delay_s == TICK_S and not core.unreachable
 
@@ -154,7 +154,7 @@ def test_idle_neighbours_cost_few_checks_and_a_dead_one_is_found_in_time():
         reads.append(len(names))
         for name in names:
             silence_s = now - last_packet_at[name] if name in last_packet_at else (now + phases[name]) % 1
-            yield Sample(name, silence_s, int(silence_s), 0, echo_age_s=60, backoff_s=0)
+            yield Sample(name, silence_s, int(silence_s), 0, echo_age_s=60)
 
     for dying, phase in phases.items():
         core = Reachability(node, read, mesh.rng)

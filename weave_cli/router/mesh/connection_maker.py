@@ -87,11 +87,6 @@ class ConnectionMaker:
         identified = self.direct.identify().values()
         return sorted({address for address, name in identified if name == connection.remote})
 
-    def may_close_for_redial(self, conn_id: int) -> bool:
-        """Whether the peer has dialled this connection, and the mesh is small enough for it to dial again."""
-        connection = self._local_peer.connection(conn_id)
-        return connection is not None and not connection.outbound and self._is_small_mesh()
-
     def accepts(self, address: str, features: Features) -> bool:
         """Whether the router at this address may join, although it is not in the topology."""
         candidate = self._expected.get(address)

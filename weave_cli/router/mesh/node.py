@@ -337,9 +337,6 @@ class MeshNode(MeshView):
         """The addresses that may be dialled beside a silent connection."""
         return self._maker.list_redial_addresses(conn_id)
 
-    def may_close_for_redial(self, conn_id: int) -> bool:
-        return self._maker.may_close_for_redial(conn_id)
-
     def redial(self, conn_id: int, address: str) -> None:
         """Dial a replacement for a connection, which stays open until the new one is introduced."""
         if connection := self._local_peer.connection(conn_id):

@@ -65,8 +65,8 @@ class Sample(NamedTuple):
     """The minimum, which excludes queues."""
     echo_age_s: float | None
     """The age of its last UDP echo reply; None if it cannot send any."""
-    backoff_s: float
-    """The pause after a lost retransmission, or 0."""
+    is_delayed: bool = False
+    """TCP at either end waits a long time before its next retransmission."""
 
 
 class Actions(NamedTuple):
@@ -98,6 +98,8 @@ class Reachability:
         self.witnesses = Witnesses(self._select_heard, self._on_heard)
         self.stalled: set[PeerName] = set()
         """The neighbours whose TCP connection is silent, even if echoes arrive."""
+        self.delayed: set[PeerName] = set()
+        """The neighbours whose connection is delayed. They get echo requests like late ones."""
         self._unreachable_at: dict[PeerName, float] = {}
         self._due: dict[PeerName, float] = {}
         #: When each neighbour was last late; the next one to get an echo request comes first.
@@ -132,6 +134,7 @@ class Reachability:
     def _expire(self, connected: Set[PeerName], now: float) -> None:
         if self._due.keys() != connected:
             self.stalled &= connected
+            self.delayed &= connected
             self._due = {name: self._due.get(name, now) for name in connected}
         self._late_at = {n: at for n, at in self._late_at.items() if n in connected and now < at + _ECHO_S}
         self._proofs = {
@@ -147,8 +150,12 @@ class Reachability:
         name = sample.name
         left_s = min(_LATE_S + sample.round_trip_s, SILENCE_LIMIT_S) - sample.silence_s
         self._due[name] = now + left_s
-        if left_s <= 0 and sample.echo_age_s is not None:
+        if (left_s <= 0 or sample.is_delayed) and sample.echo_age_s is not None:
             self._late_at[name] = now
+        if sample.is_delayed:
+            self.delayed.add(name)
+        else:
+            self.delayed.discard(name)
         is_stalled = is_silent(sample.silence_s, sample.unanswered)
         has_echo = sample.echo_age_s is not None and sample.echo_age_s < SILENCE_LIMIT_S
         if is_stalled:

@@ -24,8 +24,7 @@ from weave_cli.router.context import RouterContext
 from weave_cli.router.datapath.datapath import DataPath
 from weave_cli.router.datapath.sleeve.connection import SleeveConnection
 from weave_cli.router.mesh import witnesses
-from weave_cli.router.mesh.backoff_watch import BackoffWatch
-from weave_cli.router.mesh.failure_detector import RESTART_S
+from weave_cli.router.mesh.failure_detector import LONG_STALL_S, RESTART_S
 from weave_cli.router.mesh.local_peer import LocalConnection
 from weave_cli.router.mesh.outages import OutageHistory
 from weave_cli.router.mesh.reachability import Reachability, Sample
@@ -65,7 +64,6 @@ class ReachabilityMonitor:
         self._redialer = Redialer(
             list_addresses=self._node.list_redial_addresses, accepts=self._accepts, redial=self._redial
         )
-        self._backoffs = BackoffWatch()
         self._core = Reachability(self._node, self._read, random.Random())
         self._node.open_channel(witnesses.CHANNEL, self._core.witnesses)
         self.silent: frozenset[PeerName] = frozenset()
@@ -110,13 +108,14 @@ class ReachabilityMonitor:
             if connection and (silence := self._runner.silence(connection.conn_id)):
                 sleeve = sleeves.get(connection.conn_id)
                 echo_age_s = sleeve.echo_age_s(now) if sleeve else None
+                is_asked = sleeve is not None and sleeve.is_redial_requested(now)
                 yield Sample(
                     name,
                     silence.seconds,
                     silence.unanswered,
                     silence.round_trip_s,
                     echo_age_s,
-                    silence.backoff_s,
+                    is_delayed=is_asked or silence.backoff_s >= LONG_STALL_S,
                 )
 
     def _check(self) -> None:
@@ -126,10 +125,11 @@ class ReachabilityMonitor:
             self._timer.start(delay_s)
         self._report()
         self._record_outages()
-        self._close_delayed(set(echo))
         self._redial_stalled()
         for connection in filter(None, map(self._connections.get, echo)):
             overlays.sleeve.drive(connection.conn_id, SleeveConnection.request_echo)
+            if connection.remote in self._core.delayed and not connection.outbound:
+                overlays.sleeve.drive(connection.conn_id, SleeveConnection.request_redial)
         if not (stalled := frozenset(self._core.stalled)):
             return
         for connection in filter(None, map(self._connections.get, stalled)):
@@ -160,20 +160,13 @@ class ReachabilityMonitor:
             _, *others = self._node.peers()
             self.outages.update(others, self.silent, self._context.clock())
 
-    def _close_delayed(self, late: Set[PeerName]) -> None:
-        delayed = self._backoffs.check(self._read(late), asyncio.get_running_loop().time())
-        for connection in filter(None, map(self._connections.get, delayed)):
-            if self._node.may_close_for_redial(connection.conn_id):
-                failure = Failure("messages are delayed after outages: waiting for the peer to dial again")
-                self._runner.close_connection(connection.conn_id, failure)
-
     def _redial_stalled(self) -> None:
-        names = self._core.stalled | self._backoffs.backed_off
-        stalled = list(filter(None, map(self._connections.get, names)))
+        stalled = list(filter(None, map(self._connections.get, self._core.stalled)))
         silences = {entry.conn_id: self._runner.silence(entry.conn_id) for entry in stalled}
         self._redialer.update(
-            {conn_id: silence for conn_id, silence in silences.items() if silence},
-            {entry.conn_id for entry in stalled if entry.remote in self.silent},
+            {conn_id: silence.seconds for conn_id, silence in silences.items() if silence},
+            unreachable={entry.conn_id for entry in stalled if entry.remote in self.silent},
+            delayed={entry.conn_id for entry in map(self._connections.get, self._core.delayed) if entry},
         )
 
     async def _accepts(self, address: str) -> bool:
@@ -181,7 +174,7 @@ class ReachabilityMonitor:
         return await accepts(host, int(port), source=self._source)
 
     def _redial(self, conn_id: int, address: str) -> None:
-        log.info("the connection to %s is silent, but the host accepts new ones: dialling again", address)
+        log.info("the connection to %s has stalled, but the host accepts new ones: dialling again", address)
         self._node.redial(conn_id, address)
         self._context.pump.run()
 

@@ -1,9 +1,14 @@
-"""Dials again beside a silent connection (docs/internals/reachability.md).
+"""Dials again beside a silent or delayed connection (docs/internals/reachability.md).
 
 A NAT that has lost its mappings may drop the connection's packets without a reset, so that both ends would
 wait for their timeout.
 
 The old connection first gets time to recover, because a replacement interrupts sleeve for a few round trips.
+
+Short outages delay a connection if they hit each retransmission, although packets arrive in between. Only the
+sender sees this backoff. If it has accepted the connection, it asks the other end over UDP to dial again;
+routers before 0.10.2 ignore that. It must not close the connection instead: UDP may still carry the
+containers' traffic while TCP is blocked, and the other end may no longer have a reason to dial.
 """
 
 from __future__ import annotations
@@ -14,7 +19,6 @@ from dataclasses import dataclass
 from typing import Final
 
 from weave_cli.daemon.tasks import Tasks
-from weave_cli.host.system.tcp_info import Silence
 from weave_cli.router.mesh.failure_detector import LONG_STALL_S
 
 _PROBE_GAP_S: Final = 0.5
@@ -36,7 +40,7 @@ class _Stall:
 
 
 class Redialer:
-    """Replaces a connection if its host accepts new ones while it stays silent. It never closes one."""
+    """Replaces a connection if its host accepts new ones while it stalls. It never closes one."""
 
     def __init__(
         self,
@@ -56,17 +60,17 @@ class Redialer:
         self._stalls: dict[int, _Stall] = {}
         self._tasks = Tasks("cannot redial a silent connection")
 
-    def update(self, silences: Mapping[int, Silence], unreachable: Set[int]) -> None:
-        """Take the silence of each stalled or backed-off connection. `unreachable` ones have no echoes."""
-        for conn_id in silences.keys() - self._stalls.keys():
+    def update(self, silences: Mapping[int, float], *, unreachable: Set[int], delayed: Set[int]) -> None:
+        """Take each stalled connection's silence in seconds. `unreachable` ones have no echoes either."""
+        ongoing = silences.keys() | delayed
+        for conn_id in ongoing - self._stalls.keys():
             if self._list_addresses(conn_id):
                 self._stalls[conn_id] = _Stall()
                 self._tasks.start(self._follow(conn_id))
         for conn_id, stall in self._stalls.items():
-            stall.is_ongoing = conn_id in silences
+            stall.is_ongoing = conn_id in ongoing
             stall.is_unreachable = conn_id in unreachable
-            if silence := silences.get(conn_id):
-                stall.is_long |= max(silence.seconds, silence.backoff_s) >= LONG_STALL_S
+            stall.is_long |= conn_id in delayed or silences.get(conn_id, 0) >= LONG_STALL_S
 
     def stop(self) -> None:
         self._tasks.cancel()

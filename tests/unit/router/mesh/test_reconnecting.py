@@ -74,12 +74,6 @@ def test_inbound_connection_is_redialled_only_at_a_target():
     assert node.list_redial_addresses(100) == ["10.0.0.100:6783"]
 
 
-def test_only_an_inbound_connection_in_a_small_mesh_is_closed_for_a_redial():
-    assert make_mesh(3).may_close_for_redial(100)
-    assert not make_mesh(3).may_close_for_redial(2)
-    assert not make_mesh(11).may_close_for_redial(100)
-
-
 def test_failed_attempt_leaves_the_connection_alone():
     node = make_mesh(2)
     node.redial(2, SERVER)

@@ -9,11 +9,10 @@ from math import inf
 import pytest
 
 from tests.sim.event_loop import SimulatedLoop
-from weave_cli.host.system.tcp_info import Silence
 from weave_cli.router.peers.redialer import Redialer
 
 
-def list_redials(link_at, echo_at, tcp_at, backoff_s=0.2):
+def list_redials(link_at, echo_at, tcp_at, is_delayed=False):
     """The link fails at 0. The arguments say when new connections, echoes and the old one work again."""
     now = 0.0
     redials = []
@@ -29,8 +28,11 @@ def list_redials(link_at, echo_at, tcp_at, backoff_s=0.2):
 
     def check():
         is_stalled = now < tcp_at and not redials
-        silence = Silence(seconds=now, unanswered=2, round_trip_s=0, backoff_s=backoff_s)
-        redialer.update({1: silence} if is_stalled else {}, {1} if is_stalled and now < echo_at else set())
+        redialer.update(
+            {1: now} if is_stalled else {},
+            unreachable={1} if is_stalled and now < echo_at else set(),
+            delayed={1} if is_delayed and now < 60 and not redials else set(),
+        )
 
     redialer = Redialer(
         list_addresses=lambda _: [] if redials else ["server"],
@@ -66,7 +68,11 @@ def test_connection_is_replaced(link_at, echo_at, tcp_at, latest):
     assert link_at < redialled_at < latest
 
 
-def test_short_stall_replaces_a_connection_only_after_a_long_backoff():
-    assert list_redials(4, 4, 5, backoff_s=6.4) == []
-    (redialled_at,) = list_redials(4, 4, 5, backoff_s=12.8)
+def test_delayed_connection_is_replaced_although_it_is_not_silent():
+    (redialled_at,) = list_redials(4, 0, 0, is_delayed=True)
     assert 4 < redialled_at < 7
+
+
+@pytest.mark.refrains("redial a silent connection")
+def test_delayed_connection_is_kept_while_the_host_accepts_no_new_one():
+    assert list_redials(inf, 0, 0, is_delayed=True) == []

@@ -60,6 +60,9 @@ ECHO_FEATURE: Final = "SleeveEcho"
 #: An echo is a heartbeat with one of these bytes appended.
 _ECHO_REQUEST: Final = b"?"
 _ECHO_REPLY: Final = b"!"
+_REDIAL_REQUEST: Final = b"R"
+#: A request to redial is valid for this long, which is more than the time between two reachability checks.
+_REDIAL_REQUEST_S: Final = 2.0
 
 SUB_TAG_ESTABLISHED: Final = 1
 SUB_TAG_FRAGMENTS_PASS: Final = 2
@@ -158,6 +161,7 @@ class SleeveConnection:
         self._next_heartbeat: float | None = None
         self._times_out_at = 0.0
         self._next_retry = 0.0
+        self._redial_requested_at = float("-inf")
         self._send_error: str | None = None
 
     # Inputs and outputs
@@ -364,6 +368,14 @@ class SleeveConnection:
         """Seconds since the last echo reply; None if none can be expected."""
         return now - self._silence.replied_at if self._has_echo and self.is_working else None
 
+    def request_redial(self, _now: float) -> None:
+        """Ask the neighbour to replace the TCP connection (router/peers/redialer.py)."""
+        if self._has_echo:
+            self._send_echo(_REDIAL_REQUEST)
+
+    def is_redial_requested(self, now: float) -> bool:
+        return now - self._redial_requested_at < _REDIAL_REQUEST_S
+
     def check_for_silence(self, now: float) -> None:
         if self.is_working:
             self._silence.start_requests(now)
@@ -385,6 +397,8 @@ class SleeveConnection:
             self._silence.on_reply(now)
             self._reply.on_answer()
             self._expect_heartbeat(now)
+        elif kind == _REDIAL_REQUEST and self._is_initiator:
+            self._redial_requested_at = now
 
     # After a timeout: whether the path works again, while another overlay keeps the connection open
 
