@@ -3,10 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from ipaddress import IPv4Address
+from ipaddress import IPv4Address, IPv4Network
+from typing import Final
 
 from tests.lab.addresses.consistency import Container, Fault, Host
-from tests.lab.addresses.random_steps import Part, Round, Step
+from tests.lab.addresses.random_steps import DEFAULT_SUBNET, Part, Round, Step
+
+#: A host keeps at most 1/16 of a subnet for stopped containers without `--ip`.
+_MAX_KEPT: Final = IPv4Network(DEFAULT_SUBNET).num_addresses // 16
+
+
+def list_expired(before: Host, after: Host) -> set[str]:
+    """The addresses that a host has released, if more containers may have been stopped than it keeps."""
+    automatic = {
+        endpoint.former
+        for container in (*before.containers, *after.containers)
+        for endpoint in container.endpoints
+        if endpoint.network == "weave" and endpoint.former and not endpoint.wanted
+    }
+    return automatic - after.owned.keys() if len(automatic) > _MAX_KEPT else set()
 
 
 def list_started_together(before: Iterable[Host], after: Sequence[Host], steps: Round) -> set[str]:

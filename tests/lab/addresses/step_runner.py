@@ -32,6 +32,7 @@ from tests.lab.addresses.restarts import (
     find_lost_settings,
     find_moved,
     find_readdressed,
+    list_expired,
     list_started_together,
 )
 from tests.lab.box import BoxError
@@ -143,6 +144,7 @@ class Runner:
             self._accept_shortages()
         self._postpone_cleanup(steps, time.monotonic() - began)
         self.seen = self._settle(others, before, _DISRUPTED_S if is_disrupted else _SETTLE_S)
+        self._accept_expiries(before)
         self._check_logs(steps)
         self._missed_stops.note_round(others, before, self.seen, time.monotonic())
         self._placements = list_placements_in_use(self._placements, before)
@@ -247,6 +249,10 @@ class Runner:
                 self._shortages |= new
                 observer.forget_all()
                 self._unsettled.add(host.name)
+
+    def _accept_expiries(self, before: Sequence[Host]) -> None:
+        for old, new, observer in zip(before, self.seen, self._observers, strict=True):
+            observer.forget_taken(dict.fromkeys(list_expired(old, new), "any container"))
 
     def _accept_takeovers(self, seen: Sequence[Host]) -> None:
         """A stopped container loses its address to one that uses it, or reserves it on another host."""

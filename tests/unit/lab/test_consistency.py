@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from tests.lab.addresses.consistency import Container, Fault, Host, RingPart, find_faults, list_maybe_kept
-from tests.lab.addresses.restarts import find_down, find_moved, list_started_together
+from tests.lab.addresses.restarts import find_down, find_moved, list_expired, list_started_together
 from tests.unit.lab.sample_hosts import DB, FAR, FIRST, WEB, make_host, running, stopped
 
 
@@ -180,3 +180,9 @@ def test_a_container_that_does_not_run_any_more() -> None:
     assert [fault.rule for fault in down(set())] == ["down"]
     assert down({"b1"}) == []
     assert not list(find_down(before, before, set()))
+
+
+@pytest.mark.parametrize(("count", "expired"), [(4, set()), (5, {"10.32.0.1"})])
+def test_a_reservation_expires_only_on_a_host_with_more_containers_than_it_keeps(count, expired) -> None:
+    first, *others = (running(f"{'abcde'[index]}1", f"10.32.0.{index + 1}") for index in range(count))
+    assert list_expired(make_host(1, first, *others), make_host(1, stopped(first), *others)) == expired
