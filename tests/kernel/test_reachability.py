@@ -89,9 +89,10 @@ def test_connection_is_replaced_if_short_stalls_add_up_to_a_long_backoff(
     """Between the stalls, only the other host sends data. That ends the silence, but not the backoff."""
     one, two = (Router(underlay.host(), tmp_path / name, is_forked=True) for name in ("one", "two"))
     listener, dialler = (two, one) if has_dialled else (one, two)
+    replaced = "a new connection replaces it"
 
     def is_replaced() -> bool:
-        return "a new connection replaces it" in one.log()
+        return replaced in one.log()
 
     with ExitStack() as stack:
         for router, targets in ((listener, []), (dialler, [listener.host.address])):
@@ -115,7 +116,8 @@ def test_connection_is_replaced_if_short_stalls_add_up_to_a_long_backoff(
             if not is_replaced():
                 gossip(two)
                 time.sleep(1)
-        assert is_replaced(), logs_of(one, two)
+        time.sleep(2)  # the replacement must stay
+        assert one.log().count(replaced) == 1, logs_of(one, two)
         eventually(lambda: "established" in connections(one), lambda: logs_of(one, two))
 
 

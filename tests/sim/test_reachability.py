@@ -142,6 +142,20 @@ def test_silence_without_unacknowledged_packets_is_no_failure():
     assert core.check(0).delay_s == TICK_S and not core.unreachable
 
 
+def test_a_connection_is_delayed_until_the_check_after_its_replacement():
+    mesh = Mesh(2)
+    node = mesh.stations[1].node
+    (name,) = node.local_peer.linked
+    sample = Sample(name, 0, 0, 0, 0, is_delayed=True)
+    core = Reachability(node, lambda names: [sample for _ in names], mesh.rng)
+    for now in (0, TICK_S):
+        assert core.check(now).echo == [name]
+        assert core.delayed == {name}
+    sample = sample._replace(is_delayed=False)
+    core.check(2 * TICK_S)
+    assert not core.delayed
+
+
 def test_idle_neighbours_cost_few_checks_and_a_dead_one_is_found_in_time():
     mesh = Mesh(12)
     node = mesh.stations[1].node

@@ -9,6 +9,8 @@ Each neighbour is in one of these states. A TCP packet returns it to the first, 
     unreachable  TCP is silent, and echo replies are missing or no longer count. Witnesses are asked about it.
     bypassed     witnesses have heard it for _PROOF_S, and this host has not. The connection is closed.
 
+A neighbour is also late while its connection is delayed, because TCP has backed off at either end.
+
 An unreachable host without a connection stays unreachable until a peer relays for it, or for _RETENTION_S.
 
 Invariant: silence alone closes no connection here, and a busy router is never unreachable, because its kernel
@@ -99,7 +101,7 @@ class Reachability:
         self.stalled: set[PeerName] = set()
         """The neighbours whose TCP connection is silent, even if echoes arrive."""
         self.delayed: set[PeerName] = set()
-        """The neighbours whose connection is delayed. They get echo requests like late ones."""
+        """The neighbours whose connection is delayed, according to the last check."""
         self._unreachable_at: dict[PeerName, float] = {}
         self._due: dict[PeerName, float] = {}
         #: When each neighbour was last late; the next one to get an echo request comes first.
@@ -123,6 +125,7 @@ class Reachability:
         samples = list(self._read({name for name, due in self._due.items() if due <= now + TICK_S}))
         for sample in samples:
             self._assess(sample, now)
+        self.delayed = {sample.name for sample in samples if sample.is_delayed}
         self._ask_witnesses(connected, now)
         echo = list(self._late_at)[:_MAX_ECHOES_PER_TICK]
         for name in echo:
@@ -134,7 +137,6 @@ class Reachability:
     def _expire(self, connected: Set[PeerName], now: float) -> None:
         if self._due.keys() != connected:
             self.stalled &= connected
-            self.delayed &= connected
             self._due = {name: self._due.get(name, now) for name in connected}
         self._late_at = {n: at for n, at in self._late_at.items() if n in connected and now < at + _ECHO_S}
         self._proofs = {
@@ -149,13 +151,11 @@ class Reachability:
     def _assess(self, sample: Sample, now: float) -> None:
         name = sample.name
         left_s = min(_LATE_S + sample.round_trip_s, SILENCE_LIMIT_S) - sample.silence_s
-        self._due[name] = now + left_s
-        if (left_s <= 0 or sample.is_delayed) and sample.echo_age_s is not None:
-            self._late_at[name] = now
         if sample.is_delayed:
-            self.delayed.add(name)
-        else:
-            self.delayed.discard(name)
+            left_s = 0  # so that the next check reads it again
+        self._due[name] = now + left_s
+        if left_s <= 0 and sample.echo_age_s is not None:
+            self._late_at[name] = now
         is_stalled = is_silent(sample.silence_s, sample.unanswered)
         has_echo = sample.echo_age_s is not None and sample.echo_age_s < SILENCE_LIMIT_S
         if is_stalled:
