@@ -25,11 +25,12 @@ def neighbour(name: str) -> Neighbour:
     )
 
 
-def connection(us: str, other: str, *, is_sealed: bool = False) -> SleeveConnection:
+def connection(us: str, other: str, *, is_sealed: bool = False, has_echo: bool = False) -> SleeveConnection:
     return SleeveConnection(
         neighbour(other),
         is_initiator=us == "a",
         is_sealed=is_sealed,
+        has_echo=has_echo,
     )
 
 
@@ -41,14 +42,16 @@ class Pair:
     has the address at which each end receives.
     """
 
-    def __init__(self, *, link_mtu: int = 1500, path_mtu: int = 1500, is_sealed: bool = False) -> None:
+    def __init__(
+        self, *, link_mtu: int = 1500, path_mtu: int = 1500, is_sealed: bool = False, has_echo: bool = False
+    ) -> None:
         self.now = START
         self.link_mtu, self.path_mtu = link_mtu, path_mtu
         self.fragments = True
         self.overhead = path_overhead(is_sealed)
         self.ends = {
-            "a": connection("a", "b", is_sealed=is_sealed),
-            "b": connection("b", "a", is_sealed=is_sealed),
+            "a": connection("a", "b", is_sealed=is_sealed, has_echo=has_echo),
+            "b": connection("b", "a", is_sealed=is_sealed, has_echo=has_echo),
         }
         self.events: dict[str, list[object]] = {"a": [], "b": []}
         self.controls: dict[str, list[tuple[float, int, bytes]]] = {"a": [], "b": []}

@@ -4,18 +4,14 @@ from copy import deepcopy
 
 import pytest
 
-from tests.unit.router.datapath.sleeve.pairs import ADDRESSES, START, UID, Pair, neighbour
+from tests.unit.router.datapath.sleeve.pairs import ADDRESSES, START, UID, Pair
 from weave_cli.router.datapath.forwarder.sleeve_packets import HEARTBEAT_LEN, encode_heartbeat
 from weave_cli.router.datapath.overlay.interface import Established, Held
-from weave_cli.router.datapath.sleeve.connection import SUB_TAG_ESTABLISHED, SleeveConnection
+from weave_cli.router.datapath.sleeve.connection import SUB_TAG_ESTABLISHED
 
 
 def connect(*, blocked=""):
-    pair = Pair()
-    pair.ends = {
-        us: SleeveConnection(neighbour(other), is_initiator=us == "a", is_sealed=False, has_echo=True)
-        for us, other in ("ab", "ba")
-    }
+    pair = Pair(has_echo=True)
     block(pair, blocked)
     pair.start("b", "a")
     return pair

@@ -2,17 +2,13 @@
 
 import pytest
 
-from tests.unit.router.datapath.sleeve.pairs import Pair, neighbour
-from weave_cli.router.datapath.sleeve.connection import SleeveConnection, SpecialReady
+from tests.unit.router.datapath.sleeve.pairs import Pair
+from weave_cli.router.datapath.sleeve.connection import SpecialReady
 
 
 def connect(*, has_echo=True):
     """`a` has dialled `b`."""
-    pair = Pair()
-    pair.ends = {
-        us: SleeveConnection(neighbour(other), is_initiator=us == "a", is_sealed=False, has_echo=has_echo)
-        for us, other in ("ab", "ba")
-    }
+    pair = Pair(has_echo=has_echo)
     pair.start("b", "a")
     return pair
 
