@@ -1,3 +1,3 @@
 """Weave: one network for the containers of many Docker hosts."""
 
-__version__ = "0.10.2"
+__version__ = "0.10.3"
