@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from typing import TypeVar
 
@@ -16,6 +17,17 @@ def covers(*findings: str) -> Callable[[_Test], _Test]:
     """
     assert findings
     return lambda test: test
+
+
+def decided(fix: object, containing: str = "") -> str:
+    """Return the command of a decision, as a user who accepts its cost would copy it.
+
+    fix: a `Fix`, or a `mend`. Of several decisions, this takes the first whose text has `containing`.
+    """
+    comments = re.split(r"(?:^|  )# ", str(fix))[1:]
+    decisions = [comment for comment in comments if ", run: " in comment and containing in comment]
+    assert decisions, f"no such decision in: {fix}"
+    return decisions[0].partition(", run: ")[2]
 
 
 def fill_in(fix: str, address: str) -> str:

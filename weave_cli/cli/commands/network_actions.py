@@ -180,7 +180,7 @@ def _warn_of_overlaps(network: NetworkEntry) -> None:
         if ipam := read_report(settings).get("IPAM"):
             routes = list_host_routes(read_peers(settings))
             for finding in check_subnets(open_docker(settings), [network], parse_cidr(ipam["Range"]), routes):
-                advice = finding.fix.removeprefix("# ")
+                advice = str(finding.fix).removeprefix("# ")
                 get_output().notice(
                     f"WARNING: {finding.message}: {finding.why}.\nTo fix it, {advice}.",
                     NoticeCode.RANGE_OVERLAP,

@@ -51,7 +51,7 @@ def doctor(*, wait: float | None, verbose: bool) -> int:
             "verdict": finding.verdict.label,
             "seen": finding.message,
             "why": finding.why,
-            "mend": finding.fix,
+            "mend": str(finding.fix),
         }
         for category, findings in results.items()
         for finding in findings
@@ -85,7 +85,7 @@ def format_findings(results: Findings, *, fold: bool = False) -> Iterator[str]:
             if finding.why:
                 yield wrap("          why: ", finding.why)
             if finding.fix:
-                yield wrap_fix("          fix: ", finding.fix)
+                yield wrap_fix("          fix: ", str(finding.fix))
         if not fold:
             yield ""
     if fold:

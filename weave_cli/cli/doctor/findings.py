@@ -6,6 +6,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 
+from weave_cli.base.fixes import Fix
+
 
 class Verdict(IntEnum):
     """The outcome of a check, ordered by severity. A note is information, not a problem."""
@@ -29,7 +31,7 @@ class Finding:
     verdict: Verdict
     message: str
     why: str = ""
-    fix: str = ""
+    fix: Fix | str = ""
     """A line for a shell on this host. Remarks and alternatives are a trailing comment, or all of it."""
 
 
@@ -41,15 +43,15 @@ def ok(code: str, message: str) -> Finding:
     return Finding(code=code, verdict=Verdict.OK, message=message)
 
 
-def note(code: str, message: str, *, why: str = "", fix: str = "") -> Finding:
+def note(code: str, message: str, *, why: str = "", fix: Fix | str = "") -> Finding:
     return Finding(code=code, verdict=Verdict.NOTE, message=message, why=why, fix=fix)
 
 
-def warning(code: str, message: str, *, why: str, fix: str) -> Finding:
+def warning(code: str, message: str, *, why: str, fix: Fix | str) -> Finding:
     return Finding(code=code, verdict=Verdict.WARNING, message=message, why=why, fix=fix)
 
 
-def failure(code: str, message: str, *, why: str, fix: str) -> Finding:
+def failure(code: str, message: str, *, why: str, fix: Fix | str) -> Finding:
     return Finding(code=code, verdict=Verdict.FAILURE, message=message, why=why, fix=fix)
 
 

@@ -103,6 +103,6 @@ def run_check(name: str, context: CheckContext) -> Iterator[Finding]:
 
 def _add_restart_effect(finding: Finding) -> Finding:
     """Say what a restart of Docker costs, ahead of each fix that needs one."""
-    if not _RESTARTS_DOCKER.search(finding.fix) or RESTART_EFFECT in finding.message + finding.why:
+    if not _RESTARTS_DOCKER.search(str(finding.fix)) or RESTART_EFFECT in finding.message + finding.why:
         return finding
     return replace(finding, why="; ".join(filter(None, (finding.why, RESTART_EFFECT))))

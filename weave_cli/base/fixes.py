@@ -1,0 +1,126 @@
+"""The two kinds of fix, and every command that weave offers for pasting. No I/O.
+
+A command to paste only reads, starts weave with unchanged options, puts back something of weave's own, adds
+a firewall rule for weave's own ports or devices, or restarts named containers. See `paste`, `allow_traffic`
+and `restart_containers`.
+
+Everything else is a decision, because nobody can foresee what it does on every host: a sysctl or module, a
+reset, a stored option, a restart of Docker, and deleting, disconnecting or recreating what may be the user's.
+`decide` states the cost, and shows the command in a comment. `advise` is for a remedy without a command.
+
+Join fixes with `+`, the gentlest first. `str` returns the line for a shell.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from enum import Enum
+from typing import Final, NamedTuple
+
+from weave_cli.base.escaping import escape_line, quote_argument
+
+
+class Safe(Enum):
+    """The commands that `paste` accepts. Each `{}` takes one argument."""
+
+    # These only read.
+    DOCTOR = "weave doctor"
+    DEBUG_DOCTOR = "WEAVE_DEBUG=1 weave doctor"
+    STATUS = "weave status {}"
+    CONTAINER_LOG = "docker logs {}"
+    SERVICE_LOG = "journalctl --no-pager -u {}"
+    ROUTER_LOG = "docker logs weave || journalctl -u weave-router"
+    DISK_USAGE = "df -h; docker system df"
+    PING = "ping -c 3 {}"
+    LOOK_UP = "getent hosts {}"
+    LIST_FORWARD_RULES = "iptables -S FORWARD"
+    LIST_ALL_RULES = "iptables-legacy -S; ebtables -L; nft list ruleset"
+
+    # These start weave with unchanged options. RESUME needs a stored configuration.
+    RESUME = "weave launch --resume"
+    RELAUNCH = "weave relaunch"
+    RECREATE = "weave relaunch --recreate {}"
+    RESTART_DAEMON = "docker restart {}"
+    RESTART_SERVICE = "systemctl restart {}"
+
+    # These put back something of weave's own.
+    BUILD_IMAGE = "weave setup"
+    RESTORE_DISCOVERY = "weave discovery enable {}"
+
+
+#: The commands that `allow_traffic` accepts. Each only adds a rule that accepts packets.
+_FIREWALL_RULE: Final = re.compile(
+    r"ip6?tables\S* (-t \S+ )?-[AI] .* -j ACCEPT"
+    r"|nft (insert|add) rule .* accept'?"
+    r"|ufw (prepend |route )*allow .*"
+    r"|firewall-cmd .*--(add-port|add-rich-rule|change-interface)=.*"
+)
+
+
+class Comment(NamedTuple):
+    text: str
+    command: str = ""
+    """The command of a decision, which the text introduces."""
+
+    def __str__(self) -> str:
+        return f"{self.text} {self.command}".rstrip()
+
+
+@dataclass(frozen=True, slots=True)
+class Fix:
+    """What to do about a problem. Only this module's functions create one."""
+
+    commands: tuple[str, ...]
+    """These run when the fix is pasted."""
+    comments: tuple[Comment, ...]
+
+    def __add__(self, other: Fix) -> Fix:
+        return Fix(self.commands + other.commands, self.comments + other.comments)
+
+    def __bool__(self) -> bool:
+        return bool(self.commands or self.comments)
+
+    def __str__(self) -> str:
+        parts = ["; ".join(self.commands), *(f"# {comment}" for comment in self.comments)]
+        return "  ".join(filter(None, parts))
+
+
+NO_FIX: Final = Fix((), ())
+
+
+def paste(command: Safe, *arguments: str) -> Fix:
+    return Fix((command.value.format(*map(quote_argument, arguments)),), ())
+
+
+def allow_traffic(*commands: str) -> Fix:
+    """Add firewall rules for weave's own ports or devices. Only cli/doctor/firewall_fixes.py calls this."""
+    for command in commands:
+        if not _FIREWALL_RULE.fullmatch(command):
+            raise ValueError(f"not a command that adds a firewall rule: {command}")
+    return Fix(tuple(map(escape_line, commands)), ())
+
+
+def restart_containers(command: str) -> Fix:
+    """Restart named containers. Only engine/restart_advice.py calls this."""
+    return Fix((escape_line(command),), ())
+
+
+def decide(cost: str, command: str, *, when: str = "To go ahead") -> Fix:
+    """Return `# COST. WHEN, run: COMMAND`, which does nothing when it is pasted.
+
+    cost: what the command does to the user's host, as sentences without the last full stop.
+    command: a complete line for a shell, with its arguments quoted.
+    when: the condition or the place, such as "If that host is gone" or "On that host".
+    """
+    return Fix((), (Comment(_to_line(f"{cost}. {when}, run:"), escape_line(command)),))
+
+
+def advise(text: str) -> Fix:
+    """Return a remark, or a remedy that the user carries out by hand."""
+    return Fix((), (Comment(_to_line(text)),)) if text else NO_FIX
+
+
+def _to_line(text: str) -> str:
+    """A line break, as in a name that a peer has chosen, would end the comment."""
+    return escape_line(" ".join(text.split()))
