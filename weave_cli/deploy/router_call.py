@@ -9,10 +9,11 @@ from typing import Final, TypeVar
 
 from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import START_HINT, DockerError, RouterError, WeaveError
+from weave_cli.base.errors import DockerError, RouterError, WeaveError
 from weave_cli.base.settings import Settings
 from weave_cli.deploy.service_units import ROUTER_UNIT
 from weave_cli.deploy.services import are_installed, find_service
+from weave_cli.deploy.start_advice import read_start_advice
 from weave_cli.engine import lookup
 from weave_cli.router_api.sync import (
     RESPONSE_TIMEOUT_S,
@@ -102,7 +103,7 @@ def explain_unreachable(error: RouterUnreachableError, settings: Settings) -> We
     if router is None:
         return RouterError(
             f"{name} is not present. Have you launched it?",
-            hint=START_HINT,
+            hint=read_start_advice(),
             code=Code.ROUTER_ABSENT,
         )
     if router.status == "restarting":
