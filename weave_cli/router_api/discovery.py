@@ -45,7 +45,7 @@ class ContainerDetails:
 
 class TraefikDefinition(TypedDict):
     kind: str
-    """Either "router" or "middleware"."""
+    """One of "router", "middleware" and "service"."""
     name: str
 
 
@@ -55,7 +55,7 @@ class LabelConflict(TypedDict):
     kind: str
     containers: list[str]
     definitions: list[TraefikDefinition]
-    """The routers and middlewares that differ. Their names are part of the labels, so only root gets them."""
+    """The definitions that differ. Their names are part of the labels, so only root gets them."""
 
 
 class DiscoveryStatus(TypedDict):

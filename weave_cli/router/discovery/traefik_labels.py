@@ -13,6 +13,12 @@ from weave_cli.router_api.discovery import PROJECT_LABEL, SERVICE_LABEL, LabelCo
 _OPTION: Final = re.compile(
     r"traefik\.((?:http|tcp|udp)\.(?:routers|middlewares|services))\.([^.]+)\.(.+)", re.I
 )
+#: The options that Traefik gives a service if its labels do not.
+_SERVICE_DEFAULTS: Final = {
+    "loadbalancer.passhostheader": "true",
+    "loadbalancer.strategy": "wrr",
+    "loadbalancer.responseforwarding.flushinterval": "100ms",
+}
 _MAX_REPORTED: Final = 20
 _MAX_NAME_LENGTH: Final = 80
 
@@ -99,8 +105,24 @@ def _read_definitions(name: str, labels: Mapping[str, str]) -> _Objects:
     return {
         (kind, key): defaults.get(kind, {}) | options
         for (kind, key), options in objects.items()
-        if not kind.endswith(".services")  # the servers of a service may differ
+        if not kind.endswith(".services")
     }
+
+
+def _read_services(labels: Mapping[str, str]) -> _Objects:
+    """A container's services, with the options that must be equal in all replicas."""
+    if _is_disabled(labels):
+        return {}
+    return {
+        (kind, key): _SERVICE_DEFAULTS | _omit_server(options)
+        for (kind, key), options in _read_objects(labels).items()
+        if kind.endswith(".services")
+    }
+
+
+def _omit_server(options: Mapping[str, str]) -> dict[str, str]:
+    """Each replica is a server of its own, with its own port, scheme and weight."""
+    return {name: value for name, value in options.items() if not name.startswith("loadbalancer.server.")}
 
 
 def find_conflicts(containers: Iterable[tuple[str, str, Mapping[str, str]]]) -> list[LabelConflict]:
@@ -111,7 +133,7 @@ def find_conflicts(containers: Iterable[tuple[str, str, Mapping[str, str]]]) -> 
     merged = set()
     for title, name, labels in containers:
         rules = {}
-        for (kind, key), options in _read_definitions(name, labels).items():
+        for (kind, key), options in (_read_definitions(name, labels) | _read_services(labels)).items():
             other, expected = definitions.setdefault((kind, key), (title, options))
             if options != expected:
                 differing[other, title].add((kind, key))
@@ -134,7 +156,7 @@ def _describe_difference(containers: Iterable[str], keys: Set[_Key]) -> LabelCon
         "containers": sorted(containers),
         "definitions": [
             {
-                "kind": "router" if kind.endswith(".routers") else "middleware",
+                "kind": kind.partition(".")[2].removesuffix("s"),
                 "name": escape_line(name[:_MAX_NAME_LENGTH]),
             }
             for kind, name in sorted(keys)[:_MAX_REPORTED]

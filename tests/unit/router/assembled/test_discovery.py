@@ -69,7 +69,9 @@ async def test_status_names_omitted_and_conflicting_containers(mesh):
     }
 
 
-@pytest.mark.parametrize(("user", "subject"), [(0, "middleware login"), (1000, "router or middleware")])
+@pytest.mark.parametrize(
+    ("user", "subject"), [(0, "middleware login"), (1000, "router, middleware or service")]
+)
 async def test_doctor_names_a_clashing_middleware_only_to_root(mesh, monkeypatch, user, subject):
     (host,) = await mesh.launch(1)
     for name in ("one", "two"):

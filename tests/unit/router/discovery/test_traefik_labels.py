@@ -29,3 +29,33 @@ _SERVICE = "traefik.http.routers.web.service"
 def test_equal_routers_conflict_if_their_services_differ(name, first, second, is_dropped):
     conflicts = find_conflicts([("one", "web-1", _RULE | first), ("two", name, _RULE | second)])
     assert [conflict["kind"] for conflict in conflicts] == ["definition"] * is_dropped
+
+
+@pytest.mark.parametrize(
+    ("protocol", "option", "value", "is_dropped"),
+    [
+        ("http", "healthcheck.path", "/", True),
+        ("http", "sticky.cookie", "true", True),
+        ("http", "passHostHeader", "false", True),
+        ("tcp", "proxyprotocol.version", "2", True),
+        ("http", "passHostHeader", "true", False),
+        ("http", "strategy", "wrr", False),
+        ("http", "responseforwarding.flushinterval", "100ms", False),
+        ("http", "server.port", "81", False),
+        ("http", "server.scheme", "h2c", False),
+        ("http", "server.weight", "3", False),
+    ],
+)
+def test_replicas_conflict_if_their_service_differs_in_more_than_its_server(
+    protocol, option, value, is_dropped
+):
+    service = f"traefik.{protocol}.services.api.loadbalancer"
+    first = {f"{service}.server.port": "80"}
+    second = first | {f"{service}.{option}": value}
+    conflicts = find_conflicts([("one", "web-1", first), ("two", "web-2", second)])
+    expected = [{"kind": "service", "name": "api"}]
+    assert [conflict["definitions"] for conflict in conflicts] == [expected] * is_dropped
+    assert not find_conflicts([("one", "web-1", second), ("two", "web-2", second)])
+    assert not find_conflicts(
+        [("one", "web-1", first), ("two", "web-2", second | {"traefik.enable": "false"})]
+    )
