@@ -4,22 +4,23 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Final
 
 from weave_cli.attach.records import map_shared_network_ids
 from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.errors import RouterError, UsageError
+from weave_cli.base.errors import DockerError, RouterError, UsageError
 from weave_cli.base.interrupts import FINISHED, uninterruptible
 from weave_cli.base.names import DISCOVERY_SOCKET
 from weave_cli.base.settings import Settings, read_settings
-from weave_cli.cli.doctor.checks.discovery import SELINUX_REMEDY, list_problems
+from weave_cli.cli.doctor.checks.discovery import SELINUX_REMEDY, find_network_problem, list_problems
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.framework.session import docker_session
 from weave_cli.cli.output.console import format_list
 from weave_cli.deploy.router_call import call_router
 from weave_cli.deploy.stored_limit import read_only_networks
-from weave_cli.engine.client import read_info
+from weave_cli.engine.client import open_docker, read_info
 from weave_cli.net.only_networks import Use, describe_refusal, format_option
 from weave_cli.router_api.container_calls import disable_discovery, enable_discovery, list_discovery
 from weave_cli.router_api.discovery import DEFAULT_PREFIXES, DiscoveryStatus, parse_prefixes
@@ -115,6 +116,18 @@ def show() -> None:
         for status in networks
     ]
     _emit(networks, format_list(("NETWORK", "CONTAINERS", "DIRECTORY", "LABELS"), rows))
+    for status in networks:
+        warn_if_network_changed(status["network"])
+
+
+def warn_if_network_changed(network: str) -> None:
+    """Warn if discovery still serves a former network of this name."""
+    settings = read_settings()
+    with suppress(DockerError, RouterError):  # the user may lack access to Docker, or the router discovery
+        if status := _read_networks(settings).get(network):
+            shared = map_shared_network_ids(open_docker(settings))
+            if problem := find_network_problem(status, shared):
+                get_output().notice(f"WARNING: {problem.message}: {problem.why}.\nFix: {problem.fix}")
 
 
 def _format_prefixes(status: DiscoveryStatus) -> str:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import shlex
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from pathlib import PurePosixPath
 from typing import Final
 
 from weave_cli.attach.records import map_shared_network_ids
+from weave_cli.base.escaping import quote_argument
+from weave_cli.base.fixes import Safe, advise, decide, paste
 from weave_cli.base.host_files import on_host
 from weave_cli.base.names import DISCOVERY_DIRECTORY, DISCOVERY_SOCKET
 from weave_cli.cli.doctor.checks.unlisted import check_unlisted
@@ -31,24 +32,12 @@ def check_discovery(context: CheckContext) -> Iterator[Finding]:
     networks = api.send(container_calls.list_discovery()) or []
     shared = map_shared_network_ids(context.client) if context.client and networks else {}
     for status in networks:
-        name = status["network"]
-        if context.client and name not in shared:
-            yield warning(
-                "discovery.network",
-                f"discovery is enabled for network {name}, which was removed",
-                why="its list stays empty",
-                fix=f"weave discovery disable {shlex.quote(name)}",
-            )
-        elif context.client and shared[name] != status["networkId"]:
-            yield warning(
-                "discovery.network",
-                f"network {name} was created again after discovery was enabled for it",
-                why="its list stays empty",
-                fix=f"weave discovery enable {shlex.quote(name)}",
-            )
+        if context.client and (problem := find_network_problem(status, shared)):
+            yield problem
         elif problems := list(list_problems(status)):
             yield from problems
         else:
+            name = status["network"]
             yield ok("discovery.hosts", f"network {name} is served (containers: {status['containers']})")
     if context.client:
         prefixes = {status["networkId"]: status["labelPrefixes"] for status in networks}
@@ -62,6 +51,30 @@ def check_discovery(context: CheckContext) -> Iterator[Finding]:
                 yield from check_selinux_label(details, is_enforcing=_is_selinux_enforcing())
 
 
+def find_network_problem(status: DiscoveryStatus, shared: Mapping[str, str]) -> Finding | None:
+    """Check that the served network still exists. `shared` has the IDs of Docker's networks by name."""
+    name = status["network"]
+    if name not in shared:
+        return warning(
+            "discovery.network",
+            f"discovery is enabled for network {name}, which was removed",
+            why="its list stays empty",
+            fix=decide(
+                "Disabling discovery discards its settings",
+                f"weave discovery disable {quote_argument(name)}",
+                when="If you will not create the network again",
+            ),
+        )
+    if shared[name] != status["networkId"]:
+        return warning(
+            "discovery.network",
+            f"network {name} was created again after discovery was enabled for it",
+            why="its list stays empty",
+            fix=paste(Safe.RESTORE_DISCOVERY, name),
+        )
+    return None
+
+
 def list_problems(status: DiscoveryStatus) -> Iterator[Finding]:
     subject = f"discovery of network {status['network']}"
     if not status["listening"]:
@@ -69,21 +82,22 @@ def list_problems(status: DiscoveryStatus) -> Iterator[Finding]:
             "discovery.socket",
             f"{subject} has no socket in {status['directory']}",
             why="proxies do not learn of changes",
-            fix="weave relaunch --recreate router  # then restart the containers that mount the directory",
+            fix=paste(Safe.RECREATE, "router")
+            + advise("then restart the containers that mount the directory"),
         )
     if hosts := ", ".join(status["missingHosts"]):
         yield warning(
             "discovery.hosts",
             f"{subject} has no labels from {hosts}",
             why="their containers are not listed" if status["ready"] else "the list is not served yet",
-            fix="# on these hosts, run router and plugin of weave 0.4.0 or later, without --no-dns",
+            fix=advise("on these hosts, run router and plugin of weave 0.4.0 or later, without --no-dns"),
         )
     if hosts := ", ".join(status["stoppedHosts"]):
         yield warning(
             "discovery.router",
             f"{subject} has lost the router of {hosts}",
             why="containers there leave the list 30 s after their router stopped, even if they still run",
-            fix="# run 'weave relaunch' there",
+            fix=advise("run 'weave relaunch' there"),
         )
     yield from map(_describe_conflict, status["conflicts"])
     if containers := ", ".join(status["omittedContainers"]):
@@ -91,7 +105,9 @@ def list_problems(status: DiscoveryStatus) -> Iterator[Finding]:
             "discovery.labels",
             f"{subject} leaves out {containers}",
             why="their labels are too large, or their host's plugin or proxy is outdated",
-            fix=f"# keep shared labels below {MAX_SHARED_BYTES >> 10} KiB, or run 'weave relaunch' there",
+            fix=advise(
+                f"keep shared labels below {MAX_SHARED_BYTES >> 10} KiB, or run 'weave relaunch' there"
+            ),
         )
 
 
@@ -102,15 +118,17 @@ def _describe_conflict(conflict: LabelConflict) -> Finding:
             "discovery.merged",
             f"{containers} have different Traefik rules, but the same service name",
             why="Traefik sends the requests for each site to both",
-            fix="# give each installation its own Compose project name and Traefik service name",
+            fix=advise("give each installation its own Traefik service name in its labels"),
         )
     names = " and ".join(f"{row['kind']} {row['name']}" for row in conflict["definitions"])
     return warning(
         "discovery.conflict",
-        f"{containers} define the same Traefik {names or 'router or middleware'} differently",
+        f"{containers} define the same Traefik {names or 'router, middleware or service'} differently",
         why="Traefik drops it, and responds with 404",
-        fix="# deploy the same labels and Traefik service name on all hosts,"
-        " or give one of the definitions another name",
+        fix=advise(
+            "deploy the same labels and Traefik service name on all hosts,"
+            " or give one of the definitions another name"
+        ),
     )
 
 
@@ -125,14 +143,17 @@ def check_mounts(row: Facts, enabled: Collection[str]) -> Iterator[Finding]:
                 "discovery.disabled",
                 f"container {name} mounts {source}, but discovery is not enabled for that network",
                 why="it finds no containers",
-                fix=f"weave discovery enable {shlex.quote(source.name)}",
+                fix=decide(
+                    "Discovery lets the container read the labels on that network, which may hold secrets",
+                    f"weave discovery enable --real-names {quote_argument(source.name)}",
+                ),
             )
         elif source.parent.parent == root and source.name == DISCOVERY_SOCKET:
             yield warning(
                 "discovery.mount",
                 f"container {name} mounts the socket {source} instead of its directory",
                 why="it gets no updates after the router restarts",
-                fix="# recreate the container, and mount the directory",
+                fix=advise("recreate the container, and mount the directory"),
             )
 
 
@@ -146,7 +167,7 @@ def check_selinux_label(details: Facts, *, is_enforcing: bool) -> Iterator[Findi
             "discovery.selinux",
             f"SELinux's default policy denies container {name} the discovery socket",
             why="it finds no containers while SELinux is enforcing",
-            fix=f"# recreate the container with {SELINUX_REMEDY}",
+            fix=advise(f"recreate the container with {SELINUX_REMEDY}"),
         )
 
 
