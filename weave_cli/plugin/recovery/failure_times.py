@@ -26,6 +26,7 @@ from weave_cli.base.settings import is_older
 from weave_cli.engine.client import Docker
 from weave_cli.engine.event_log import PastEvent, find_first_complete, read_event_log
 from weave_cli.engine.recovery import FailedContainer
+from weave_cli.engine.saved_state import STATE_FILE, find_containers_directory
 from weave_cli.plugin.shutdown import read_docker_ages
 
 _RECENT_S: Final = 5 * 60
@@ -46,11 +47,11 @@ def select_wanted(
     if len(wanted) == len(containers):
         return wanted
     now = time.time()
-    root, processes = (HOST_FILES, HOST_PROC_MOUNT) if HOST_FILES.is_dir() else ("", "/proc")
-    directory = Path(f"{root}{client.facts.root_directory}/containers")
+    processes = HOST_PROC_MOUNT if HOST_FILES.is_dir() else "/proc"
+    directory = find_containers_directory(client)
     # The oldest one, because another dockerd may run in a container.
     docker_started_at = now - max(read_docker_ages(processes), default=0.0)
-    saved = {failed: _read_save_time(directory / failed.id / "config.v2.json") for failed in containers}
+    saved = {failed: _read_save_time(directory / failed.id / STATE_FILE) for failed in containers}
     events = read_event_log(client)  # after the files, so that it has the event of each change that they show
     times = {
         failed: find_failure_time(failed, saved[failed], events, docker_started_at, fingerprints)
