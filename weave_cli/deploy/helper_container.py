@@ -49,6 +49,7 @@ _CAPABILITIES: Final = (
     "KILL",  # attach --or-kill
     "DAC_OVERRIDE",  # /etc/hosts of containers; another user owns it with userns-remap
     "FOWNER",  # and its permissions
+    "CHOWN",  # a rewritten file of the host, such as daemon.json, keeps its owner
 )
 #: A helper enters containers with any security profile, and uses Docker's socket.
 _SECURITY: Final = ("apparmor=unconfined", "label=disable")

@@ -87,12 +87,13 @@ def test_containers_resolve_weave_names_and_those_of_the_host(stub_host: LabHost
 
     assert host.ip in host.run("weave dns-default enable --dry-run")
     assert host.run("cat /etc/managed.json") == _ORIGINAL
-    # A user without root gets there through a helper container.
+    # A user without root gets there through a helper container, which must keep the file's group.
+    host.run("chgrp 4711 /etc/managed.json")
     document = read_document(host.run(f"{AS_DOCKER_USER} weave dns-default enable -o json"))
     assert (document["data"]["restartNeeded"], document["noticeCodes"]) == (True, ["restart-needed"])
     assert host.run("cat /etc/managed.json") == _ORIGINAL.replace("[ ]", f'["172.17.0.1", "{host.ip}"]')
-    assert host.run("stat -c '%a %F' /etc/managed.json /etc/docker/own.json") == (
-        "600 regular file\n777 symbolic link"
+    assert host.run("stat -c '%a %g %F' /etc/managed.json /etc/docker/own.json") == (
+        "600 4711 regular file\n777 0 symbolic link"
     )
 
     _restart(host)

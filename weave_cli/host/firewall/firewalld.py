@@ -197,5 +197,5 @@ def _edit_zone(zone: str, edit: Callable[[bytes, Sequence[str]], bytes], names: 
         return
     try:
         rewrite_file(path, content)
-    except PermissionError:  # a helper container cannot give a file to another owner
+    except PermissionError:  # without CAP_CHOWN, the file cannot keep another owner
         replace_file(path, content, mode=stat.S_IMODE(path.stat().st_mode) if path.exists() else 0o644)
