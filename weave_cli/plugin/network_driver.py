@@ -125,8 +125,12 @@ class NetworkDriver:
             await self.addresses.request(
                 GrantRequest(deadline=deadline, required=cidr, endpoint=request.endpoint_id)
             )
-        elif not self.is_global:
-            await self.admission.check_unallocated(request)
+        else:
+            if request.disables_ipv6:
+                # Docker gives this address to the next container, without telling the network driver.
+                request = request._replace(address6=None)
+            if not self.is_global:
+                await self.admission.check_unallocated(request)
         try:
             with self.endpoints.creating(request.endpoint_id):
                 mac = await self._create_endpoint(request, role)

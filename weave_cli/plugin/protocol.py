@@ -42,6 +42,7 @@ _INTERNAL: Final = "com.docker.network.internal"
 _GATEWAY: Final = "com.docker.network.gateway"
 _ADDRESS_TYPE: Final = "RequestAddressType"
 _ENDPOINT_NAME: Final = "com.docker.network.endpoint.name"
+_SYSCTLS: Final = "com.docker.network.endpoint.sysctls"
 _CONNECTED_ROUTE: Final = 1
 
 #: Docker's IDs have 64 hex digits. They become interface names, in which the kernel would expand `%d`.
@@ -50,6 +51,7 @@ _MAC = re.compile(r"[0-9a-fA-F]{2}(:[0-9a-fA-F]{2}){5}", re.ASCII)
 _INTERFACE_NAME = re.compile(r"(?!\.{1,2}\Z)[!-$&-.0-9;-~]{1,15}")
 #: From Docker 29, this asks for any subnet of that size. A shorter prefix covers real addresses too.
 _UNSPECIFIED = re.compile(r"(0\.0\.0\.0|::)/([89]|\d{2,3})", re.ASCII)
+_DISABLE_IPV6 = re.compile(r"net\.ipv6\.conf\.[^.]+\.disable_ipv6=\s*(-?\d{1,10})", re.ASCII)
 _POOL_ID = re.compile(r"weave-([0-9a-f:./]+)-([0-9a-f:./]+)", re.ASCII)
 
 
@@ -126,6 +128,12 @@ class CreateEndpointRequest(NamedTuple):
             return parse_cidr(self.cidr).address
         except UsageError:
             return None
+
+    @property
+    def disables_ipv6(self) -> bool:
+        """Whether the endpoint's sysctls turn IPv6 off. Docker applies them in order."""
+        values = _DISABLE_IPV6.findall(self.options.get(_SYSCTLS, ""))
+        return bool(values) and int(values[-1]) != 0
 
 
 class JoinRequest(NamedTuple):

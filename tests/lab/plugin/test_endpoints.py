@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import LabHost
+from tests.lab.matrix import on_engines
 
 
 def pairs(host: LabHost) -> list[str]:
@@ -31,3 +32,15 @@ def test_a_disconnected_container_keeps_its_statistics_and_connects_again(launch
         assert not traffic(host, "app").startswith("0B")
     host.run("docker rm -f db")
     until(lambda: not pairs(host), 30, "no pair is left on the host")
+
+
+@on_engines("28.5")
+def test_an_endpoint_without_ipv6_leaves_its_address_to_the_next_container(launched_host: LabHost) -> None:
+    """Docker's own IPAM driver assigns the addresses, and takes one back that a sysctl has removed."""
+    host = launched_host
+    off = "driver-opt=com.docker.network.endpoint.sysctls=net.ipv6.conf.IFNAME.disable_ipv6=1"
+    host.run("docker network create -d weave --subnet 192.0.2.0/24 --ipv6 --subnet fd00:6::/64 dual")
+    host.run(f"docker run -d --init --name without --net name=dual,{off} busybox sleep 1d")
+    assert "inet6" not in host.run("docker exec without ip address show ethwe0")
+    assert "fd00:6::2/64" in host.run("docker run --rm --net dual busybox ip address show ethwe0")
+    host.run("docker rm -f without && docker network rm dual")

@@ -114,3 +114,27 @@ def test_last_mac_address_is_reused_only_if_it_was_chosen_for_that_address() -> 
     assert choose_mac(ADDRESS, mac, Role.NONE) == mac != choose_mac(ADDRESS + 1, mac, Role.NONE)
     derived = "5e:01:0a:20:00:07"  # as 0.4.0 chose them
     assert choose_mac(ADDRESS, derived, Role.NONE) == derived
+
+
+@pytest.mark.parametrize(
+    ("sysctls", "recorded"),
+    [
+        ("net.ipv6.conf.IFNAME.disable_ipv6=1", ""),
+        ("net.ipv4.conf.ifname.log_martians=1,net.ipv6.conf.ifname.disable_ipv6=1", ""),
+        ("net.ipv6.conf.IFNAME.disable_ipv6=0", "fd00::2"),
+        ("net.ipv6.conf.IFNAME.disable_ipv6=1,net.ipv6.conf.IFNAME.disable_ipv6=0", "fd00::2"),
+        ("net.ipv6.conf.IFNAME.disable_policy=1", "fd00::2"),
+    ],
+)
+async def test_an_ipv6_address_that_docker_takes_back_is_not_recorded(
+    tmp_path: Path, sysctls: str, recorded: str
+) -> None:
+    async with running_drivers(tmp_path) as host:
+        await host.call(
+            "NetworkDriver.CreateEndpoint",
+            NetworkID="n1",
+            EndpointID="e1",
+            Interface={"Address": "192.0.2.2/24", "AddressIPv6": "fd00::2/64"},
+            Options={"com.docker.network.endpoint.sysctls": sysctls},
+        )
+        assert host.journal.read_endpoint("e1").address6 == recorded
