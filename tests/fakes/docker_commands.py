@@ -14,6 +14,7 @@ async def send_request(path, method, target, body=None):
     """Return the status and the body of the response. HTTP/1.0 has neither chunks nor idle connections."""
     data = b"" if body is None else json.dumps(body).encode()
     head = f"{method} {target} HTTP/1.0\r\nHost: docker\r\nContent-Type: application/json\r\n"
+    head += "Accept: application/vnd.docker.plugins.v1.2+json\r\n"  # as in the calls of a driver
     reader, writer = await asyncio.open_unix_connection(str(path))
     try:
         writer.write(f"{head}Content-Length: {len(data)}\r\n\r\n".encode() + data)

@@ -10,21 +10,26 @@ from __future__ import annotations
 
 import json
 import threading
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from socketserver import ThreadingUnixStreamServer
 from typing import Final
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.directories import make_directory
 from weave_cli.base.host_files import on_host
 from weave_cli.base.names import ABSENCE_FILE, PLUGIN_DRIVERS, PLUGIN_SOCKET_DIRECTORY
 from weave_cli.base.reporter import Reporter
 from weave_cli.deploy.plugin_sockets import DIRECTORY, has_listener
+from weave_cli.engine.plugin_handshake import IS_STOPPING, Handshake
 from weave_cli.host.system.own_files import write_public_file
 
 _SPEC_DIRECTORY: Final = Path("/etc/docker/plugins")
+_POLL_S: Final = 0.05
 
 
 def install_failfast_spec(reporter: Reporter) -> None:
@@ -101,10 +106,11 @@ def serve_fallback_at(path: Path) -> Iterator[None]:
         path.unlink(missing_ok=True)
         stack.callback(path.unlink, missing_ok=True)
         server = stack.enter_context(FallbackServer(path))
-        thread = threading.Thread(target=server.serve_forever, args=(0.05,), name=f"fallback {path.name}")
+        thread = threading.Thread(target=server.serve_forever, args=(_POLL_S,), name=f"fallback {path.name}")
         thread.start()
         stack.callback(thread.join)
         stack.callback(server.shutdown)
+        stack.callback(server.finish_handshake)
         yield
 
 
@@ -116,6 +122,15 @@ class FallbackServer(ThreadingUnixStreamServer):
 
     def __init__(self, path: Path) -> None:
         super().__init__(str(path), _AcceptAllHandler)
+        self.handshake = Handshake()
+        self.handshake_lock = threading.Lock()
+
+    def finish_handshake(self) -> None:
+        """Refuse new handshakes, and wait for the end of one that has begun."""
+        with self.handshake_lock:
+            self.handshake.refuse_new()
+        while self.handshake.is_pending(read_steady()):
+            time.sleep(_POLL_S)
 
     def handle_error(self, *_: object) -> None:
         """Ignore clients that disconnect."""
@@ -123,11 +138,20 @@ class FallbackServer(ThreadingUnixStreamServer):
 
 class _AcceptAllHandler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
+    server: FallbackServer
 
     def do_POST(self) -> None:
         self.rfile.read(int(self.headers.get("Content-Length") or 0))
-        body = _RESPONSES.get(self.path, b"{}")
-        self.send_response(200)
+        call = self.path.removeprefix("/")
+        with self.server.handshake_lock:
+            is_admitted = self.server.handshake.admit(call, self.headers.get("Accept", ""), read_steady())
+        if is_admitted:
+            self._respond(HTTPStatus.OK, _RESPONSES.get(self.path, b"{}"))
+        else:
+            self._respond(HTTPStatus.INTERNAL_SERVER_ERROR, IS_STOPPING.encode())
+
+    def _respond(self, status: HTTPStatus, body: bytes) -> None:
+        self.send_response(status)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)

@@ -5,7 +5,7 @@ listening, replaces a dead one atomically, and is removed however the plugin end
 systemd stay, because systemd keeps listening on them.
 
 Docker repeats a call intact only if it could not connect. So each connection carries one call, and the server
-responds on all established connections before it stops.
+responds on all established connections before it stops. It also completes a handshake that has begun.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ from weave_cli.base.escaping import escape_line
 from weave_cli.base.json_values import Json, JsonError, JsonSyntaxError
 from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.unix_sockets import keep_socket
+from weave_cli.engine.plugin_handshake import IS_STOPPING, Handshake
 from weave_cli.plugin.listener import BACKLOG, DriverSocket, listen
 from weave_cli.plugin.protocol import BadRequestError
 
@@ -77,6 +78,7 @@ class DriverServer:
         self._socket = listener
         self._calls = calls
         self._deadline_s = deadline_s
+        self._handshake = Handshake()
         self._server: asyncio.Server | None = None
         application = web.Application(client_max_size=_MAX_BODY_SIZE)
         application.router.add_route("*", "/{call:.*}", self._handle)
@@ -110,6 +112,12 @@ class DriverServer:
         if previous is not None:
             previous.close()  # established connections stay open
 
+    async def finish_handshake(self) -> None:
+        """Refuse new handshakes, and wait for the end of one that has begun. Precedes `stop_accepting`."""
+        self._handshake.refuse_new()
+        while self._handshake.is_pending(asyncio.get_running_loop().time()):  # noqa: ASYNC110
+            await asyncio.sleep(_POLL_S)
+
     def stop_accepting(self) -> None:
         """Leave new calls to the next process: Docker repeats them, or they wait in systemd's socket.
 
@@ -124,6 +132,7 @@ class DriverServer:
 
     async def stop(self) -> None:
         """Refuse new calls, and finish those for which Docker has connected."""
+        await self.finish_handshake()
         self.stop_accepting()
         if self._server is not None:
             with suppress(TimeoutError):
@@ -156,6 +165,9 @@ class DriverServer:
         call = self._calls.get(name) if request.method == "POST" else None
         if call is None:
             return web.Response(status=HTTPStatus.NOT_FOUND, text="404 page not found\n")
+        now = asyncio.get_running_loop().time()
+        if not self._handshake.admit(name, request.headers.get("Accept", ""), now):
+            return _failure(name, f"{IS_STOPPING}: try again when it runs")
         try:
             async with asyncio.timeout(self._deadline_s):
                 return await _run(name, call, request)

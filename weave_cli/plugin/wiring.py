@@ -31,6 +31,7 @@ from weave_cli.daemon.tasks import Tasks, cancel
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.client import read_engine_facts
 from weave_cli.engine.events import Event
+from weave_cli.engine.plugin_handshake import ACTIVATE
 from weave_cli.engine.recovery import WAS_RESTARTED
 from weave_cli.host.devices.bridge_addresses import list_addresses_or_warn
 from weave_cli.host.system.firewall_lock import keep_lock_shared
@@ -167,6 +168,7 @@ class Plugin:
             )
             if self._is_container and self._docker.away_s() == 0 and not has_given_up:
                 await outlast_stopping_containers(self._journal, self._stopping.is_stop_in_progress)
+            await self._finish_handshakes()
             await self._joins.wait_for_pending()
         finally:
             await self.close()
@@ -197,7 +199,7 @@ class Plugin:
         if name != SWARM_DRIVER:
             calls |= self._ipam.calls()
         interfaces = dict.fromkeys(method.partition(".")[0] for method in calls)
-        calls["Plugin.Activate"] = always({"Implements": list(interfaces)})
+        calls[ACTIVATE] = always({"Implements": list(interfaces)})
         calls = {method: _require_body(call) if has_body(method) else call for method, call in calls.items()}
         calls[LEAKS_CALL] = self._cleaner.count_leaks
         server = DriverServer(path, calls, listener=self._sockets.pop(path, None))
@@ -205,6 +207,7 @@ class Plugin:
         self._servers.append(server)
 
     async def close(self) -> None:
+        await self._finish_handshakes()  # also after an error
         for server in self._servers:
             server.stop_accepting()  # before anything that takes time
         await cancel(*self._tasks)
@@ -214,6 +217,11 @@ class Plugin:
         await self._addresses.close()
         await self._router.close()
         self._journal.close()
+
+    async def _finish_handshakes(self) -> None:
+        """If none is pending, this does not yield to the event loop, so no other call can begin meanwhile."""
+        for server in self._servers:
+            await server.finish_handshake()
 
     def _list_tasks(self) -> Mapping[str, Callable[[], Awaitable[None]]]:
         options = self._options
@@ -342,5 +350,6 @@ def _describe(options: PluginOptions) -> list[tuple[str, str]]:
         ("driver", Path(options.global_socket).stem),
         ("mesh-socket", options.mesh_socket),
         ("mesh-driver", Path(options.mesh_socket).stem),
+        ("network", options.mesh_network_name),
         ("proc", HOST_PROC_MOUNT if HOST_FILES.is_dir() else "/proc"),
     ]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import http.client
 import socket
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -23,13 +24,13 @@ def _leave_dead_socket(path: Path) -> None:
         dead.bind(str(path))
 
 
-def _call(path: Path, method: str, body: str) -> tuple[int, str]:
+def _call(path: Path, method: str, body: str, accept: str = "*/*") -> tuple[int, str]:
     connection = http.client.HTTPConnection("plugin")
     with socket.socket(socket.AF_UNIX) as client:
         client.connect(str(path))
         connection.sock = client
         # Docker sends an empty Host.
-        connection.request("POST", method, body=body, headers={"Host": ""})
+        connection.request("POST", method, body=body, headers={"Host": "", "Accept": accept})
         response = connection.getresponse()
         return response.status, response.read().decode()
 
@@ -65,6 +66,24 @@ def test_fallback_server_replaces_dead_sockets_and_removes_its_own(tmp_path: Pat
         remove_dead_sockets(directory=tmp_path)  # they are not dead
         assert is_plugin_listening(directory=tmp_path)
     assert list(tmp_path.iterdir()) == []
+
+
+def test_fallback_server_completes_a_handshake_and_begins_no_other(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("weave_cli.deploy.plugin_fallback.read_steady", lambda: 0.0)
+    path = tmp_path / "weave.sock"
+
+    def continue_during_the_stop() -> list[int]:
+        while _call(path, "/Plugin.Activate", "")[0] == 200:
+            pass
+        calls = ("/NetworkDriver.GetCapabilities", "/IpamDriver.GetDefaultAddressSpaces")
+        return [_call(path, call, "")[0] for call in calls]
+
+    with ThreadPoolExecutor() as executor, serve_fallback(directory=tmp_path):
+        _call(path, "/Plugin.Activate", "", "application/vnd.docker.plugins.v1.2+json")
+        statuses = executor.submit(continue_during_the_stop)
+    assert statuses.result() == [200, 200]
 
 
 def test_fallback_server_leaves_a_running_plugin_alone(tmp_path: Path) -> None:
