@@ -41,7 +41,9 @@ class OldNode(MeshNode):
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
         parts = (self._local_peer, self._peers, self._routes, self._channels)
-        self._membership = _OldMembership(*parts, self._maker, options["rng"], self._events.append)
+        self._membership = _OldMembership(
+            *parts, self._maker, self.rejections, options["rng"], self._events.append
+        )
         self._membership.updates = _OldUpdates(*parts, options["rng"], lambda: 0.0, lambda: 0)
 
     def features(self) -> Mapping[str, str]:

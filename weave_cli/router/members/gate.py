@@ -18,7 +18,6 @@ from weave_cli.net.host_keys import KEY_PATTERN, is_signed_by
 from weave_cli.router.members.channel import MemberChannel, Update, decode_update
 from weave_cli.router.members.invitations import RequestLimit
 from weave_cli.router.members.roster import Roster
-from weave_cli.router.members.upkeep import Upkeep
 from weave_cli.router.peers.peer_link import PeerLink
 from weave_cli.router.wire.connection import Introduced
 from weave_cli.router.wire.messages import Tag
@@ -69,7 +68,6 @@ class MemberGate:
         clock: Callable[[], float],
         pump: Callable[[], None],
         answer_join: Callable[[bytes, str], bytes],
-        upkeep: Upkeep,
     ) -> None:
         """Create a gate with no connections.
 
@@ -80,7 +78,6 @@ class MemberGate:
         self._clock = clock
         self._pump = pump
         self._answer_join = answer_join
-        self._upkeep = upkeep
         self._connections: dict[PeerLink, _Connection] = {}
         #: Key and address of recently ended connections, whose tunnels may still be open.
         self._ended: dict[tuple[str | None, str], None] = {}
@@ -111,13 +108,10 @@ class MemberGate:
         if not roster.is_member:
             link.close_soon(_WE_ARE_OUT)
         elif has_our_secret and roster.accepts(connection.key):
-            if link.address not in self._upkeep.probes:
-                connection.is_admitted = True
-                if digest := extra.get(_PASSWORD_FEATURE):
-                    link.uses_old_password = digest != connection.password_digest
-                return True
-            self._upkeep.found(link.address)
-            link.close(Failure("found a member; connecting again"))
+            connection.is_admitted = True
+            if digest := extra.get(_PASSWORD_FEATURE):
+                link.uses_old_password = digest != connection.password_digest
+            return True
         elif connection.key is None or not self._exchanges.allows(link.remote_ip, self._clock()):
             link.close_soon(_PEER_IS_OUT)
         else:
@@ -155,9 +149,6 @@ class MemberGate:
 
     def closed(self, link: PeerLink) -> None:
         connection = self._connections.pop(link, None)
-        if link.address in self._upkeep.probes:
-            self._upkeep.probes.remove(link.address)
-            link.has_password = True  # another mesh at that address is no problem of ours
         if connection and connection.is_admitted:
             self._ended[connection.key, link.remote_ip] = None
             if len(self._ended) > _MAX_ENDED:

@@ -85,7 +85,6 @@ class MembersSubsystem(Subsystem):
             clock=context.clock,
             pump=context.pump.run,
             answer_join=self._answer_join,
-            upkeep=self._upkeep,
         )
         self._dialler = InvitationDialler(
             context,

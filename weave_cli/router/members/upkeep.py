@@ -1,10 +1,9 @@
-"""Reclaims the addresses of revoked hosts, and finds members that no target leads to."""
+"""Reclaims the addresses of revoked hosts, and tells the mesh node where absent members may be."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
-import random
 from collections.abc import Set
 from contextlib import suppress
 from typing import Final
@@ -19,6 +18,7 @@ from weave_cli.router.context import RouterContext
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.members.records import Profile
 from weave_cli.router.members.roster import Roster
+from weave_cli.router.mesh.candidates import MemberAddresses
 from weave_cli.router.peers.configured_peers import resolve_targets
 from weave_cli.router.peers.subsystem import PeersSubsystem
 
@@ -27,9 +27,6 @@ log = logging.getLogger(__name__)
 #: The mesh must have been unchanged for this long, so that the gossip of hosts that returned has arrived.
 _STABLE_S: Final = 2.0
 _MAX_INTERVAL_S: Final = 60.0
-_MAX_PROBES: Final = 8
-#: How long a member that was found stays a target. Its connection outlasts that.
-_TARGET_S: Final = 10.0
 
 
 class Upkeep:
@@ -44,10 +41,9 @@ class Upkeep:
         self._timer: asyncio.TimerHandle | None = None
         self._backoff = Backoff(_STABLE_S, _MAX_INTERVAL_S)
         self._is_stopped = False
+        self._seen_roster_changes = -1
         #: Hosts that had no addresses when they were last in the mesh.
         self._without_range: set[PeerName] = set()
-        self.probes: set[str] = set()
-        """The addresses that are being probed."""
 
     def changed(self) -> None:
         """Schedule a check after the roster or the topology has changed."""
@@ -55,6 +51,9 @@ class Upkeep:
             self._without_range.update(self._context.node.map_uids())
             self._without_range -= self._list_owners()
         self._peers.set_revoked(self._list_revoked() if self._roster.revocations else frozenset())
+        if self._peers.is_listening and self._roster.changes != self._seen_roster_changes:
+            self._seen_roster_changes = self._roster.changes
+            self._seek_members()  # at once, so that a host that has left or was revoked is not dialled
         self._backoff.reset()
         self._schedule()
 
@@ -75,10 +74,6 @@ class Upkeep:
         """The peers that are in the mesh, own addresses or have a lease; None without an allocator."""
         return {*self._context.node.map_uids(), *self._list_owners()} if self._allocator else None
 
-    def found(self, address: str) -> None:
-        """Connect to the member that has responded at this address."""
-        self._peers.targets.connect_briefly(address, _TARGET_S)
-
     def forget(self, ips: Set[str]) -> None:
         """Remove the targets at these addresses."""
 
@@ -88,24 +83,26 @@ class Upkeep:
 
         self._tasks.start(resolve_and_forget())
 
+    def _has_work(self) -> bool:
+        """False in a mesh whose hosts share only a password: each has the targets that its user chose."""
+        return not self._is_stopped and bool(self._roster.admissions or self._roster.revocations)
+
     def _schedule(self) -> None:
         if self._timer:
             self._timer.cancel()
-        if not self._is_stopped and (self._roster.admissions or self._roster.revocations):
+        if self._has_work():
             self._timer = asyncio.get_running_loop().call_later(self._backoff.delay_s, self._review)
 
     def _review(self) -> None:
-        if not self._roster.is_member:
-            return
         if not self._peers.is_listening:  # no member has had a chance to connect
             self._schedule()
             return
         self._backoff.grow()
         self._schedule()  # first, so that an error does not end the reviews
         timer = self._timer
-        is_reclaiming = self._reclaim()
-        is_probing = self._probe()
-        if timer and not (is_reclaiming or is_probing):
+        is_reclaiming = self._roster.is_member and self._reclaim()
+        is_seeking = self._seek_members()
+        if timer and not (is_reclaiming or is_seeking):
             timer.cancel()
         self._context.pump.run()
 
@@ -160,27 +157,17 @@ class Upkeep:
                         log.info("reclaimed %d addresses of the revoked host %s", gained, name)
         return True
 
-    def _probe(self) -> bool:
-        """Dial some absent members; returns whether there are any.
-
-        An invited host has only its inviter as a target, which may be gone when the host starts again.
-        """
+    def _seek_members(self) -> bool:
+        """Give the members' addresses to the mesh node, which dials them. Returns whether any is absent."""
         context = self._context
-        if not context.options.discovery:
-            return False
-        is_alone = not context.node.connections()
-        awaited = self.list_awaited()
-        dialled = {target.address for target in context.node.targets()}
-        addresses = {
-            join_host_port(ip, context.options.port)
-            for profile in self._list_active()
-            if not context.node.is_known(profile.name)
-            if is_alone or profile.name in awaited
-            for ip in profile.addresses
-        }
-        new = sorted(addresses - dialled - self.probes)
-        for address in random.sample(new, min(len(new), _MAX_PROBES)):
-            if not is_own_address(host_of(address)):
-                self.probes.add(address)
-                self._peers.runner.transport.dial(address, lambda failed, _: self.probes.discard(failed))
-        return bool(addresses)
+        is_seeking = self._has_work() and self._roster.is_member and context.options.discovery
+        profiles = self._list_active() if is_seeking else []
+        names: dict[str, set[PeerName]] = {}
+        for profile in profiles:
+            is_present = context.node.is_known(profile.name)
+            for ip in profile.addresses:
+                if is_present or not is_own_address(ip):  # that check reads all devices
+                    names.setdefault(join_host_port(ip, context.options.port), set()).add(profile.name)
+        members = MemberAddresses(names=names, awaited=self.list_awaited())
+        context.node.set_members(members, context.clock())
+        return not all(context.node.is_known(profile.name) for profile in profiles)

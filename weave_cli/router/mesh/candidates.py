@@ -6,7 +6,7 @@ failures are not reported (docs/protocol/mesh.md#candidates).
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Set
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
@@ -45,3 +45,26 @@ class Candidates:
     addresses: Mapping[str, Candidate] = field(default_factory=dict)
     behind_nat: frozenset[PeerName] = frozenset()
     deferred: frozenset[str] = frozenset()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MemberAddresses:
+    """Where the other members of an encrypted mesh say that they listen.
+
+    An invited host has only its inviter as a target, which may be gone when the host starts again.
+
+    names: the members at each `ip:port`. A reinstalled host shares its address with its predecessor.
+    awaited: the members to look for even while this host has a connection.
+    """
+
+    names: Mapping[str, Set[PeerName]] = field(default_factory=dict)
+    awaited: Set[PeerName] = frozenset()
+
+    def list_sought(self, present: Set[PeerName], *, is_alone: bool) -> list[str]:
+        """The addresses to dial. One that a host in the mesh has would only lead to a second connection."""
+        return [
+            address
+            for address, names in self.names.items()
+            if names.isdisjoint(present)
+            if is_alone or not names.isdisjoint(self.awaited)
+        ]

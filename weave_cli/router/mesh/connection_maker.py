@@ -1,7 +1,8 @@
 """Decides which addresses to dial (docs/protocol/mesh.md#dialing).
 
 They are those that the user specified (direct_targets.py), those that other peers report (`Discovery`), and
-guesses for hosts behind NAT (candidates.py). dial_schedule.py decides when each of them is due.
+guesses for hosts behind NAT and for absent members (candidates.py). dial_schedule.py decides when each of
+them is due.
 """
 
 from __future__ import annotations
@@ -10,18 +11,19 @@ import functools
 import random
 import re
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Set
 from typing import Final
 
 from weave_cli.base.connection_failures import Failure
 from weave_cli.base.host_port import host_of
 from weave_cli.base.names import UNKNOWN_PEER, PeerName
-from weave_cli.router.mesh.candidates import Candidate, Candidates
+from weave_cli.router.mesh.candidates import Candidate, Candidates, MemberAddresses
 from weave_cli.router.mesh.dial_schedule import DialPlan, Targets
 from weave_cli.router.mesh.direct_targets import DirectTargets
 from weave_cli.router.mesh.local_peer import LocalPeer
 from weave_cli.router.mesh.peers import Peer, PeerTable
 from weave_cli.router.mesh.rate_limit import RateLimiter
+from weave_cli.router.mesh.rejections import Rejections
 from weave_cli.router.wire.intro import Features
 
 #: Minimum seconds between two evaluations, which read all connections of all peers.
@@ -51,10 +53,18 @@ class ConnectionMaker:
     """Chooses the addresses to dial. `port` is the default; without `discovery` only direct targets count."""
 
     def __init__(
-        self, local_peer: LocalPeer, peers: PeerTable, *, port: int, discovery: bool, rng: random.Random
+        self,
+        local_peer: LocalPeer,
+        peers: PeerTable,
+        rejections: Rejections,
+        *,
+        port: int,
+        discovery: bool,
+        rng: random.Random,
     ) -> None:
         self._local_peer = local_peer
         self._peers = peers
+        self._rejections = rejections
         self._discovery = Discovery(peers, port) if discovery else None
         #: Call `refresh` after a change that may make a target due.
         self.schedule = Targets(rng)
@@ -66,6 +76,9 @@ class ConnectionMaker:
         self.candidates = Candidates()
         #: The scheduled addresses that are only candidates.
         self._expected: dict[str, Candidate] = {}
+        self.members = MemberAddresses()
+        #: The scheduled addresses of absent members.
+        self._sought: set[str] = set()
         self._peer_count = 0
         self._last_burst_at = self._mass_join_began_at = self._mass_join_ends_at = float("-inf")
         self._evaluations = RateLimiter(_EVALUATION_GAP_S)
@@ -89,12 +102,21 @@ class ConnectionMaker:
 
     def accepts(self, address: str, features: Features) -> bool:
         """Whether the router at this address may join, although it is not in the topology."""
+        if address in self.direct.addresses() or self.is_sought(address):
+            return True
         candidate = self._expected.get(address)
-        return address in self.direct.addresses() or (candidate is not None and candidate.matches(features))
+        return candidate is not None and candidate.matches(features)
+
+    def is_sought(self, address: str) -> bool:
+        """Whether an absent member had this address. Any member may be there, so its key decides."""
+        return address in self._sought
 
     def find_expectation(self, address: str) -> Callable[[Features], bool] | None:
-        if (candidate := self._expected.get(address)) is None or address in self.direct.addresses():
+        candidate = self._expected.get(address)
+        if not (candidate or self.is_sought(address)) or address in self.direct.addresses():
             return None
+        if candidate is None or self.is_sought(address):
+            return lambda features: not self._is_connected(features.name)
 
         def is_expected(features: Features) -> bool:
             # A NAT may forward its port to any of the hosts behind it.
@@ -142,15 +164,19 @@ class ConnectionMaker:
         self.direct.retry_restarted_peers(named, now)
         wanted = self._list_wanted()
         deferred = self._list_deferred(wanted, {peer.name for peer in named.values()}) - direct
-        self._add_candidates(wanted, direct, now)
+        refused = self._list_refused(now)
+        self._add_candidates(wanted, direct, refused, now)
         deferred |= {address for address in wanted if host_of(address) in self.candidates.deferred} - direct
         deferred |= self.direct.list_later_addresses()
+        members = self._find_members(wanted, direct, refused)
         missing = self._count_missing()
         self.expect_hosts(len(self._peers))
         plan = DialPlan(
-            wanted=wanted,
+            wanted=wanted.keys() | members,
             direct=direct,
             deferred=deferred,
+            members=members,
+            kept=refused,
             preferred=self.direct.list_preferred(named),
             urgent=self._list_urgent(wanted, direct),
             fallbacks=self.direct.list_fallbacks(),
@@ -193,7 +219,33 @@ class ConnectionMaker:
             address for address in wanted if is_alone or address in direct or self.schedule.remote_of(address)
         }
 
-    def _add_candidates(self, wanted: dict[str, PeerName], direct: Collection[str], now: float) -> None:
+    def _list_refused(self, now: float) -> set[str]:
+        """The addresses of members that were dropped at their first gossip.
+
+        Such a member is in the topology for a moment with each attempt, which must not end the backoff.
+        """
+        return {
+            address
+            for address, names in self.members.names.items()
+            if any(self._rejections.is_recent(name, now) for name in names)
+        }
+
+    def _find_members(self, wanted: Collection[str], direct: Set[str], refused: Set[str]) -> set[str]:
+        """Update the addresses of absent members, and return those that are wanted for no other reason."""
+        connections = self._local_peer.connections
+        connected = {host_of(connection.address) for connection in connections}
+        sought = self.members.list_sought(self._peers.names, is_alone=not connections)
+        current = {address for address in sought if host_of(address) not in connected} - direct
+        former = self._sought - current - direct
+        # A member that has returned is dialled like any new peer, however long it was absent.
+        self.schedule.forget(former - refused)
+        pending = {address for address in former if address in self.schedule and address not in wanted}
+        self._sought = current | pending
+        return current.difference(wanted)
+
+    def _add_candidates(
+        self, wanted: dict[str, PeerName], direct: Collection[str], refused: Collection[str], now: float
+    ) -> None:
         """Add the candidates of unconnected peers to `wanted`, and record who is expected at each."""
         # A silent peer may drop out of the topology while we dial its other address.
         uncertain = self.candidates.behind_nat | self.silent
@@ -211,7 +263,7 @@ class ConnectionMaker:
         changed = [
             address
             for address, before in self._expected.items()
-            if address in wanted and expected.get(address) != before
+            if address in wanted and expected.get(address) != before and address not in refused
         ]
         self.schedule.try_now(changed, now)
         pending = {

@@ -13,7 +13,8 @@ while its peer is connected through another one, and responds: dialling it would
                  `failed` or `refused`                              WAITING, for a growing interval
     CONNECTED    `ended`                                            WAITING; due at once if it was stable
 
-Instead of being suspended, an address that is not wanted is forgotten, unless the user specified it.
+Instead of being suspended, an address that is not wanted is forgotten, unless the user specified it or
+the plan keeps it.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from weave_cli.base.backoff import Backoff
-from weave_cli.base.connection_failures import DIAL_FAILURES, PASSWORD_FAILURES, Failure
+from weave_cli.base.connection_failures import DIAL_FAILURES, PASSWORD_FAILURES, Failure, FailureCode
 from weave_cli.base.host_port import split_host_port
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.dial_pace import DialPace
@@ -39,6 +40,9 @@ INTERVAL_GROWTH: Final = 1.5
 MAX_PASSWORD_INTERVAL_S: Final = 10.0
 #: Maximum interval while two meshes merge, since each step of that needs another attempt.
 MAX_MERGE_INTERVAL_S: Final = 10.0
+#: Maximum interval while one of the two hosts must rejoin. `weave rejoin` waits a minute for a connection.
+MAX_REJOIN_INTERVAL_S: Final = 20.0
+_MUST_REJOIN: Final = (FailureCode.ADDRESS_CONFLICT, FailureCode.PEER_MUST_REJOIN)
 #: Maximum interval for an urgent address at which no router responds. With jitter, and the last seconds of an
 #: attempt in which the kernel sends nothing, a link that has returned is found within 11 s.
 MAX_URGENT_INTERVAL_S: Final = 5.0
@@ -53,6 +57,10 @@ PENDING_FALLBACK_DELAY_S: Final = 3.0
 DEFERRAL_S: Final = 2.0
 #: The deferral doubles at this many deferred addresses, as peers in a large mesh have many to dial.
 _DEFERRAL_DOUBLES_AT: Final = 20
+
+#: An absent member is first dialled after this time, so that a target can connect first. Its IPv6 addresses
+#: wait twice as long.
+MEMBER_DEFERRAL_S: Final = 2.0
 
 #: The retry interval is reset after a connection that lasted this long.
 STABLE_AFTER_S: Final = 20.0
@@ -118,6 +126,10 @@ class DialPlan:
     direct: Collection[str] = ()
     #: Their first attempt waits, mostly for the peer to dial us. Otherwise each pair would connect twice.
     deferred: Collection[str] = ()
+    #: Wanted only because an absent member had them. Another mesh may be there now, so there is no hurry.
+    members: Collection[str] = ()
+    #: They keep their retry interval while they are not wanted.
+    kept: Collection[str] = ()
     #: Dialled even while redundant, to replace a connection at a discovered address.
     preferred: Collection[str] = ()
     #: Retried often, however long they have been unreachable.
@@ -189,17 +201,27 @@ class Targets:
         """Adopt the plan. Return the addresses to dial now, and mark them as being dialled."""
         has_fewer_deferred = len(plan.deferred) < len(self._plan.deferred)
         self._plan = plan
-        deferral_s = DEFERRAL_S * (1 + len(plan.deferred) / _DEFERRAL_DOUBLES_AT)
         for address in sorted(set(plan.wanted) - self._targets.keys()):
-            wait_s = self._rng.uniform(deferral_s, 2 * deferral_s) if address in plan.deferred else 0
-            self._targets[address] = _Target(address, next_try=now + wait_s, since=now)
+            next_try = now + self._choose_first_wait(address)
+            self._targets[address] = _Target(address, next_try=next_try, since=now)
         for target in [target for target in self._targets.values() if target.is_idle]:
             self._update_idle(target, is_connected, now)
-        self.untried = sum(target.is_active and target.error is None for target in self._targets.values())
+        self.untried = sum(
+            target.is_active and target.error is None and target.address not in plan.members
+            for target in self._targets.values()
+        )
         self.pace.update(len(plan.wanted), plan.missing_connections, now)
         if has_fewer_deferred:
             self._defer_again(now)
         return self._begin_attempts(self._list_tries(), now)
+
+    def _choose_first_wait(self, address: str) -> float:
+        if address in self._plan.members:
+            return 2 * MEMBER_DEFERRAL_S if address.startswith("[") else MEMBER_DEFERRAL_S
+        if address in self._plan.deferred:
+            deferral_s = DEFERRAL_S * (1 + len(self._plan.deferred) / _DEFERRAL_DOUBLES_AT)
+            return self._rng.uniform(deferral_s, 2 * deferral_s)
+        return 0
 
     def _update_idle(self, target: _Target, is_connected: Callable[[PeerName], bool], now: float) -> None:
         if target.state is _State.SUSPENDED:  # its host was connected through another address
@@ -209,7 +231,7 @@ class Targets:
             is_preferred = target.address in self._plan.preferred and not target.is_unusable
             target.is_replacement = is_redundant and is_preferred
             target.state = _State.SUSPENDED if is_redundant and not is_preferred else _State.WAITING
-        elif target.address in self._plan.direct:
+        elif target.address in self._plan.direct or target.address in self._plan.kept:
             target.state = _State.SUSPENDED
         else:
             del self._targets[target.address]
@@ -289,6 +311,12 @@ class Targets:
                 target.next_try = now
                 target.backoff.reset()
                 target.given_up = target.is_unusable = False
+
+    def forget(self, addresses: Iterable[str]) -> None:
+        """Treat these addresses as new if they are wanted again, unless they are in use."""
+        for address in addresses:
+            if (target := self._targets.get(address)) and target.is_idle:
+                del self._targets[address]
 
     def try_soon(self, address: str, now: float) -> None:
         """Skip the rest of the retry interval, because the peer last seen at this address has restarted."""
@@ -373,12 +401,15 @@ class Targets:
         backoff = target.backoff
         if failure.is_merging:
             backoff.shorten(MAX_MERGE_INTERVAL_S)
+        if failure.code in _MUST_REJOIN:
+            backoff.shorten(MAX_REJOIN_INTERVAL_S)
         is_urgent = target.address in self._plan.urgent and not target.is_replacement
         if is_urgent and failure.code in DIAL_FAILURES:
             backoff.shorten(MAX_URGENT_INTERVAL_S)
         target.next_try = now + backoff.delay_s / 2 + self._rng.uniform(0, backoff.delay_s)
         if target.lost_at is None or now - target.lost_at > FAST_RETRY_S:
-            backoff.max_s = MAX_PASSWORD_INTERVAL_S if failure.code in PASSWORD_FAILURES else MAX_INTERVAL_S
+            is_changing = failure.code in PASSWORD_FAILURES and target.address not in self._plan.members
+            backoff.max_s = MAX_PASSWORD_INTERVAL_S if is_changing else MAX_INTERVAL_S
             backoff.grow()
 
     def statuses(self) -> tuple[TargetStatus, ...]:

@@ -40,6 +40,7 @@ class Membership:
         routes: Routes,
         channels: Channels,
         maker: ConnectionMaker,
+        rejected: rejections.Rejections,
         rng: random.Random,
         emit: Callable[[MeshEvent], None],
     ) -> None:
@@ -54,7 +55,7 @@ class Membership:
         self.updates = topology.TopologyUpdates(
             local_peer, peers, routes, channels, rng, maker.pause_s, lambda: maker.schedule.untried
         )
-        self.rejections = rejections.Rejections(peers.__contains__)
+        self.rejections = rejected
         channels.open(
             topology.CHANNEL, topology.TopologyChannel(local_peer, peers, self._on_applied, maker.pause_s)
         )

@@ -26,7 +26,7 @@ from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.host_port import host_of
 from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name
 from weave_cli.router.mesh import topology
-from weave_cli.router.mesh.candidates import FOREIGN_ROUTER, Candidates
+from weave_cli.router.mesh.candidates import FOREIGN_ROUTER, Candidates, MemberAddresses
 from weave_cli.router.mesh.channels import GOSSIP_INTERVAL_S, Channels
 from weave_cli.router.mesh.connection_maker import ConnectionMaker
 from weave_cli.router.mesh.dial_schedule import DirectTarget, TargetStatus
@@ -79,12 +79,22 @@ class MeshNode(MeshView):
         super().__init__(us, connection_limit, rng)
         self._to_unix = to_unix
         self._channels = Channels(self._local_peer, self._routes, rng)
-        self._maker = ConnectionMaker(self._local_peer, self._peers, port=port, discovery=discovery, rng=rng)
+        self.rejections = Rejections(self._peers.__contains__)
+        self._maker = ConnectionMaker(
+            self._local_peer, self._peers, self.rejections, port=port, discovery=discovery, rng=rng
+        )
         self._schedule = self._maker.schedule
         self.direct = self._maker.direct
         self._events: deque[MeshEvent] = deque()
         self._membership = Membership(
-            self._local_peer, self._peers, self._routes, self._channels, self._maker, rng, self._events.append
+            self._local_peer,
+            self._peers,
+            self._routes,
+            self._channels,
+            self._maker,
+            self.rejections,
+            rng,
+            self._events.append,
         )
         #: Peers whose connection has ended, and may have lost messages, while others still reach them.
         self._interrupted: set[PeerName] = set()
@@ -349,6 +359,12 @@ class MeshNode(MeshView):
             self._maker.refresh(now)
         self._do_due_work(now)
 
+    def set_members(self, members: MemberAddresses, now: float) -> None:
+        """Dial these members while they are absent."""
+        if members != self._maker.members:
+            self._maker.members = members
+            self._targets_changed(now)
+
     def find_expectation(self, address: str) -> Callable[[Features], bool] | None:
         """The check that the router at a candidate must pass; None for other addresses."""
         return self._maker.find_expectation(address)
@@ -359,7 +375,9 @@ class MeshNode(MeshView):
 
     def dial_failed(self, address: str, failure: Failure, now: float) -> None:
         """Record that a Dial failed before `add_connection`."""
-        if failure.code in FOREIGN_ROUTER and self.find_expectation(address):
+        # A member's password may yet be corrected, or its backup be restored at that address.
+        is_final = failure.code in FOREIGN_ROUTER and not self._maker.is_sought(address)
+        if is_final and self.find_expectation(address):
             self._schedule.give_up(address, None, failure)
         self._schedule.failed(address, failure, now)
         self._targets_changed(now)
@@ -392,10 +410,6 @@ class MeshNode(MeshView):
         self._membership.report_routes(now)
 
     # Status
-
-    @property
-    def rejections(self) -> Rejections:
-        return self._membership.rejections
 
     def targets(self) -> tuple[TargetStatus, ...]:
         """Addresses that are being dialled or waiting for an attempt, except candidates."""

@@ -63,8 +63,6 @@ class ConfiguredPeers:
         self._unresolved: list[str] = []
         #: The stored order of the targets, whose lookups end in any order.
         self._positions: dict[str, int] = {}
-        #: Targets that the user did not choose. They expire, and are never stored.
-        self._brief: set[str] = set()
         self.invited: dict[str, str] = {}
         """The targets that `weave invite --dial` has added, each with the key of the invited host."""
         self.recall_invited: Callable[[], Mapping[str, str]] = dict
@@ -115,7 +113,6 @@ class ConfiguredPeers:
         if replace:
             self._unresolved.clear()
             self._positions.clear()
-        self._brief.difference_update(peers)
         self.invited = {peer: key for peer, key in self.invited.items() if peer not in peers}
         self._connect(targets, replace=replace)
         self._save()
@@ -127,26 +124,11 @@ class ConfiguredPeers:
 
         A target that the user has already given remains the user's.
         """
-        if peer in self.invited or peer in self._brief or peer not in self.wanted():
+        if peer in self.invited or peer not in self.wanted():
             self.invited[peer] = key
         if peer not in self.wanted():
             self._unresolved.append(peer)
-        self._brief.discard(peer)
         self._save()
-
-    def connect_briefly(self, address: str, seconds: float) -> None:
-        """Dial `ip:port` as a target for a while. If it is a target already, it stays one."""
-        if address not in self.wanted():
-            self._brief.add(address)
-            asyncio.get_running_loop().call_later(seconds, self._expire, address)
-        self._unresolved = [peer for peer in self._unresolved if peer != address]
-        self._connect([DirectTarget(text=address, address=address)], replace=False)
-
-    def _expire(self, address: str) -> None:
-        if address in self._brief:
-            self._brief.remove(address)
-            self._node.forget([address], self._clock())
-            self._pump()
 
     async def retry(self, peer: str) -> None:
         """Resolve and dial this peer now, if it is a target."""
@@ -176,7 +158,7 @@ class ConfiguredPeers:
         self._node.connect(targets, replace=replace, now=self._clock())
 
     def _save(self) -> None:
-        peers = [peer for peer in self.wanted() if peer not in self._brief]
+        peers = self.wanted()
         self.invited = {peer: key for peer, key in self.invited.items() if peer in peers}
         self._store.save_targets(peers)
         save_invited(self._store, self.invited)

@@ -37,20 +37,6 @@ async def test_member_that_is_found_during_a_slow_lookup_stays_a_target(mesh):
     await start
 
 
-async def test_found_member_is_stored_only_if_the_user_connects_to_it(mesh):
-    async def find_members():
-        for other in (found, chosen):
-            host.router._peers.targets.connect_briefly(other.address, 1.0)
-
-    host, found, chosen = mesh.add_hosts(3)
-    await host.start()
-    await host.run(find_members())
-    await host.call("POST", "/connect", peer=chosen.address)
-    assert host.list_stored_targets() == [chosen.address]
-    await asyncio.sleep(2)
-    assert host.list_stored_targets() == host.list_targets() == [chosen.address]
-
-
 async def test_host_finds_another_member_while_its_inviter_is_down(mesh):
     inviter, other = await mesh.launch(2, is_encrypted=True)
     (new,) = mesh.add_hosts(1)
@@ -59,6 +45,7 @@ async def test_host_finds_another_member_while_its_inviter_is_down(mesh):
     await inviter.stop()
     await new.start(inviter.address)
     await eventually(lambda: new.reaches(other))
+    assert new.list_stored_targets() == new.list_targets() == [inviter.address]
 
 
 async def test_inviter_that_has_left_is_neither_listed_nor_a_target(mesh):

@@ -26,9 +26,9 @@ _SECRET = Secret(b"password", bytes(range(32)))
 
 
 def make_gate(roster: Roster, router: Mock | None = None) -> MemberGate:
-    """router: stands for the channel, the pump and the upkeep."""
-    router = router or Mock(probes=set())
-    return MemberGate(roster, router, clock=lambda: 0, pump=router.pump, answer_join=Mock(), upkeep=router)
+    """router: stands for the channel and the pump."""
+    router = router or Mock()
+    return MemberGate(roster, router, clock=lambda: 0, pump=router.pump, answer_join=Mock())
 
 
 def features_of(roster: Roster) -> dict[str, str]:
@@ -137,7 +137,7 @@ def read_failure(link: Mock) -> FailureCode:
 def test_a_member_that_missed_a_revocation_catches_up_outside_the_mesh() -> None:
     one, late, revoked = make_mesh("one", "late", "revoked")
     one.revoke([revoked.key.public], [])
-    router = Mock(probes=set())
+    router = Mock()
     gates = make_gate(one), make_gate(late, router)
     (ours, is_admitted), (theirs, _) = (
         connect(gates[0], features_of(late)),
@@ -217,17 +217,6 @@ def test_a_revocation_of_either_side_reports_the_address_of_an_ended_connection_
     assert current.close.call_args.args[0].code is code
     assert [sent.accepted for sent in list_sent(current)] == [False] * revoked
     assert gate.expel() == set()
-
-
-def test_a_probe_that_finds_a_member_does_not_enter_the_mesh() -> None:
-    one, two = make_mesh("one", "two")
-    router = Mock(probes={"192.0.2.9:6783"})
-    gate = make_gate(one, router)
-    link, is_admitted = connect(gate, features_of(two))
-    assert not is_admitted and link.close.called
-    router.found.assert_called_once_with(link.address)
-    gate.closed(link)
-    assert link.has_password and not router.probes
 
 
 @pytest.mark.parametrize("password", [_SECRET.password, b"former"])
