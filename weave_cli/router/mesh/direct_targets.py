@@ -133,6 +133,10 @@ class DirectTargets:
             if not hosts or any(host in hosts for host in (remote, *map(host_of, target.addresses)))
         )
 
+    def list_to_resolve(self) -> list[str]:
+        """The targets without a connection, even if they lead to this host, as under a DNS blocker."""
+        return [target.text for target in self._find_unconnected()]
+
     def count_hosts(self, texts: Iterable[str]) -> int:
         """Count the other hosts among these targets; a host may have several names.
 

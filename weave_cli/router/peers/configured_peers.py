@@ -195,7 +195,7 @@ class ConfiguredPeers:
     async def _resolve_periodically(self) -> None:
         while True:
             await asyncio.sleep(time_to_tick(self._interval_s))
-            unconnected = filter(has_name, self._node.direct.unconnected())
+            unconnected = filter(has_name, self._node.direct.list_to_resolve())
             await self._look_up_each([*self._unresolved, *unconnected])
 
 

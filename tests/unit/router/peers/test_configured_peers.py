@@ -37,8 +37,8 @@ class FakeNode:
     def texts(self) -> tuple[str, ...]:
         return tuple(self.wanted)
 
-    def unconnected(self) -> tuple[str, ...]:
-        return tuple(text for text in self.wanted if text not in self.connected)
+    def list_to_resolve(self) -> list[str]:
+        return [text for text in self.wanted if text not in self.connected]
 
 
 class FakeStore:
