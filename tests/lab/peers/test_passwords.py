@@ -114,7 +114,7 @@ def test_hosts_change_the_password_one_after_the_other(two_hosts: TwoHosts) -> N
         30,
         "the mismatch is shown after a local restart",
     )
-    assert_refused(host1.sh("weave rmpeer host2"), "host2) is running and its addresses may be in use")
+    assert_refused(host1.sh("weave rmpeer host2"), "host2) may be in use: a router runs at its address")
 
     relaunch(host2, new)
     wait_for_connections(host1, 1)

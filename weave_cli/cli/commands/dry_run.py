@@ -22,6 +22,7 @@ from weave_cli.host.netlink.netns import is_in_our_namespace
 from weave_cli.net.addresses import AddressSpec, Cidr, format_address, list_unused
 from weave_cli.router_api.report.dns import list_live_names
 from weave_cli.router_api.report.ipam import check_unambiguous, list_owners
+from weave_cli.router_api.report.reinstalled_hosts import find_takeover_hint
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.sync import RouterClient
 
@@ -98,8 +99,9 @@ def _find_owned(report: Report, peer: str) -> tuple[int, str]:
     for unreachable in report["Router"].get("UnreachablePeers", ()):
         if unreachable["Name"] == owner.name and (refusal := unreachable["Refusal"]):
             raise RouterError(
-                f"{peer} is running and its addresses may be in use, but it cannot connect: {refusal}",
-                hint="Launch it with the password of this host.",
+                f"the addresses of {peer} may be in use: a router runs at its address,"
+                f" but cannot connect: {refusal}",
+                hint=find_takeover_hint(report["Router"], peer),
             )
     return owner.size, owner.name
 

@@ -211,8 +211,8 @@ class Allocator(RingPeer):
             )
         if refusal := find_refusal(peer):
             raise RouterError(
-                f"{self.label(peer)} is running and its addresses may be in use, but it cannot connect:"
-                f" {refusal}"
+                f"the addresses of {self.label(peer)} may be in use: a router runs at its address,"
+                f" but cannot connect: {refusal}"
             )
         if self.lease.remove(peer, now):
             return 0

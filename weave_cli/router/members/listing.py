@@ -93,7 +93,11 @@ def plan_revocation(
     if not matches:
         raise RouterError(f"no member is named {escape_line(text)}; see 'weave status members'")
     if len(names) > 1:
-        choices = ", ".join(map(format_peer_name, sorted(names)))
+        responding_names = {peer.name for peer in responding}
+        choices = ", ".join(
+            f"{format_peer_name(name)} ({'connected' if name in responding_names else 'absent'})"
+            for name in sorted(names)
+        )
         raise RouterError(
             f"several hosts are named {escape_line(text)}; give one of the peer names: {choices}"
         )

@@ -41,6 +41,8 @@ class Evidence:
     """The connection that frames to it take."""
     removal: str = ""
     """The command that removes the host; empty unless it owns addresses."""
+    successor: str = ""
+    """The connected host that has this absent one's address, and may be its reinstallation."""
     refusal: Failure = NO_FAILURE
     silent_s: int | None = None  # since it stopped responding
     absent_s: int | None = None  # since it left the mesh, or was refused
@@ -51,6 +53,7 @@ def collect_evidence(report: Report) -> list[Evidence]:
     """Return an entry for each other host that is or should be connected."""
     hosts = list(_read_named_hosts(report))
     _match_addresses(report["Router"], hosts)
+    _find_successors(hosts)
     return hosts
 
 
@@ -117,6 +120,16 @@ def _match_addresses(router: Router, hosts: list[Evidence]) -> None:
         host.refusal = find_refusal(refused)
         if host.absent_s is None:
             host.absent_s = refused["Seconds"]
+
+
+def _find_successors(hosts: list[Evidence]) -> None:
+    """Hosts behind one NAT share an address too, but they dial us, and have different names."""
+    neighbours = [(host, host.connection) for host in hosts if host.connection]
+    for absent in (host for host in hosts if host.removal and not host.is_in_mesh and not host.lease):
+        for neighbour, connection in neighbours:
+            is_same_machine = connection["Outbound"] or neighbour.label == absent.label
+            if neighbour.address == absent.address and is_same_machine:
+                absent.successor = neighbour.label
 
 
 def _list_links(router: Router) -> list[tuple[str, str]]:

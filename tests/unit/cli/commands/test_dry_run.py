@@ -73,7 +73,7 @@ def test_rmpeer_refuses_a_peer_that_only_has_another_password(
         }
     ]
     api.answers["GET /report"] = (200, json.dumps(report))
-    with pytest.raises(RouterError, match="host9 is running and its addresses may be in use"):
+    with pytest.raises(RouterError, match="the addresses of host9 may be in use"):
         list(plan_takeover(settings, ["host9"], print))
 
 

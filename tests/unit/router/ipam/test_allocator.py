@@ -164,7 +164,7 @@ def test_owner_that_is_in_the_mesh_is_not_taken_over() -> None:
     # A peer without ranges has nothing to lose.
     assert host1.take_over("host2") == 0
     mesh.cut([host1], [host2])
-    with pytest.raises(RouterError, match="is running and its addresses may be in use"):
+    with pytest.raises(RouterError, match="may be in use: a router runs at its address"):
         host2.allocator.take_over("host1", mesh.now, find_refusal=lambda peer: "another password")
     assert host2.take_over("host1") == 64
 
