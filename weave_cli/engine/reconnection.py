@@ -19,6 +19,7 @@ from docker.errors import NotFound
 from weave_cli.base.escaping import quote_argument, quote_word
 from weave_cli.base.settings import is_older
 from weave_cli.engine.client import Docker, docker_errors
+from weave_cli.engine.dependencies import Dependencies, read_dependencies
 from weave_cli.engine.facts import (
     MAC_OPTION,
     SHORT_ID_LENGTH,
@@ -56,6 +57,7 @@ class DisconnectedContainer(NamedTuple):
     """It has a restart policy and ran a moment ago, so a network's removal may have ended its restarts."""
     started_at: str = ""
     """The beginning of its last run. A failed start does not change it."""
+    dependencies: Dependencies = Dependencies()
 
     def connect_command(self, network: str) -> str:
         """Return the docker command that comes closest to `reconnect`."""
@@ -109,6 +111,7 @@ def list_disconnected(client: Docker, network: str) -> Iterator[DisconnectedCont
             is_restarting=is_restarting,
             may_be_due=has_restart_policy(details) and (is_restarting or _has_just_exited(details)),
             started_at=details["State"].get("StartedAt") or "",
+            dependencies=read_dependencies(details),
         )
 
 
@@ -133,6 +136,7 @@ def list_stranded(client: Docker, network: str) -> Iterator[DisconnectedContaine
                 endpoint={},
                 may_be_due=True,
                 started_at=details["State"].get("StartedAt") or "",
+                dependencies=read_dependencies(details),
             )
 
 

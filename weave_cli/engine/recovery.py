@@ -26,6 +26,7 @@ from weave_cli.base.names import (
     SWARM_SOCKET,
 )
 from weave_cli.engine.client import Docker, docker_errors
+from weave_cli.engine.dependencies import Dependencies, read_dependencies
 from weave_cli.engine.facts import Facts, has_restart_policy, read_endpoints, read_networks
 from weave_cli.engine.lookup import inspect_container, inspect_rows, list_container_rows
 
@@ -103,13 +104,11 @@ class FailedContainer(NamedTuple):
     needs: frozenset[str]
     """The IDs or names of the containers that must be running when it starts."""
     fingerprint: str = ""
+    dependencies: Dependencies = Dependencies()
 
 
 def list_failed(client: Docker, network_ids: Collection[str]) -> Iterator[FailedContainer]:
-    """Yield the containers on these networks that failed to start without the plugin, oldest first.
-
-    Compose creates a database before the services that depend on it.
-    """
+    """Yield the containers on these networks that failed to start without the plugin, oldest first."""
     if not network_ids:
         return
     # The ID is empty until a container has started successfully on the network it was connected to.
@@ -163,6 +162,7 @@ def _to_failed(details: Facts) -> FailedContainer:
         is_newly_connected=not all(entry.get("NetworkID") for entry in networks.values()),
         needs=frozenset(_list_needed(details.get("HostConfig") or {})),
         fingerprint=take_fingerprint(details),
+        dependencies=read_dependencies(details),
     )
 
 

@@ -1,22 +1,34 @@
-"""Orders failed containers, so that each starts after those that it needs. No I/O."""
+"""Orders failed containers, so that each starts after those that it needs or depends on. No I/O."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
+from weave_cli.engine.dependencies import sort_dependencies_first
 from weave_cli.engine.recovery import FailedContainer
 
 
 def list_stages(containers: Iterable[FailedContainer]) -> Iterator[list[FailedContainer]]:
     """Yield groups of containers that need none of their own or a later group."""
-    pending = list(containers)
-    while True:
-        keys = list_keys(pending)
-        stage = [container for container in pending if container.needs.isdisjoint(keys)]
-        if not stage:
-            return
+    pending = sort_dependencies_first(containers)
+    while stage := _select_stage(pending):
         yield stage
-        pending = [container for container in pending if not container.needs.isdisjoint(keys)]
+        pending = [container for container in pending if container not in stage]
+
+
+def _select_stage(pending: Sequence[FailedContainer]) -> list[FailedContainer]:
+    """Return those that can start now, except any that depends on a container of a later stage."""
+    keys = list_keys(pending)
+    possible = [container for container in pending if container.needs.isdisjoint(keys)]
+    stage = []
+    later: list[FailedContainer] = []
+    for container in pending:
+        follows_later = any(container.dependencies.includes(other.dependencies) for other in later)
+        if container in possible and not follows_later:
+            stage.append(container)
+        else:
+            later.append(container)
+    return stage or possible  # `depends_on` holds nothing back, even if it contradicts what Docker needs
 
 
 def list_keys(containers: Iterable[FailedContainer]) -> set[str]:

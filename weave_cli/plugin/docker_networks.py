@@ -14,19 +14,14 @@ from typing import Final
 from weave_cli.base.backoff import Backoff
 from weave_cli.base.errors import DockerError, RouterError
 from weave_cli.base.names import MESH_DRIVER, MULTICAST_OPTION
-from weave_cli.daemon.tasks import Tasks
+from weave_cli.daemon.tasks import Tasks, in_thread
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.engine.errors import QueryError
 from weave_cli.engine.networks import create_network, remove_network
-from weave_cli.engine.reconnection import (
-    DisconnectedContainer,
-    list_disconnected,
-    list_stranded,
-    reconnect,
-    start_if_due,
-)
+from weave_cli.engine.reconnection import list_disconnected, list_stranded
+from weave_cli.engine.recreated_networks import Outcome, restore_containers
 from weave_cli.router_api.aio import AsyncRouterClient
 
 log = logging.getLogger(__name__)
@@ -64,39 +59,16 @@ class NetworkKeeper:
                 self._late_reconnects.start(self._reconnect(network))
 
         stranded = await self._docker.read_many(lambda client: list(list_stranded(client, network)), repeat)
-        reconnected = []
-        for container in await self._docker.read_many(
+        disconnected = await self._docker.read_many(
             lambda client: list(list_disconnected(client, network)), repeat
-        ):
-            if container.is_lost:
-                self._warn_once(
-                    f"container {container.name} can no longer start: it was created with the ID of network"
-                    f" {network}, which was removed. Recreate it with --network={network}.",
-                )
-                continue
-            try:
-                await self._docker.call(reconnect, container, network)
-                log.info(
-                    "connected container %s to the new network %s; its previous network was removed",
-                    container.name,
-                    network,
-                )
-            except DockerError as error:
-                self._warn_once(
-                    f"{error.message}. It starts without the network until you connect it:"
-                    f" {container.connect_command(network)}",
-                )
+        )
+        actions = await self._docker.call(restore_containers, network, disconnected, stranded)
+        while action := await in_thread(lambda: next(actions, None), "docker"):
+            outcome, message = action
+            if outcome is Outcome.FAILED:
+                self._warn_once(message)
             else:
-                reconnected.append(container)
-        for container in (*reversed(reconnected), *reversed(stranded)):  # each group oldest first
-            await self._start_if_due(container)
-
-    async def _start_if_due(self, container: DisconnectedContainer) -> None:
-        try:
-            if await self._docker.call(start_if_due, container):
-                log.warning("started container %s, whose network had been removed", container.name)
-        except DockerError as error:
-            log.warning("%s", error)
+                log.log(logging.WARNING if outcome is Outcome.STARTED else logging.INFO, "%s", message)
 
     def _warn_once(self, text: str) -> None:
         if text not in self._warned:

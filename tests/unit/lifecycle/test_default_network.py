@@ -15,7 +15,7 @@ from weave_cli.lifecycle.operations import default_network
 
 def test_a_container_that_stays_locked_is_named_and_stops_no_other(mocker):
     mocker.patch.object(default_network, "_LOCK_LIMIT_S", 0)
-    reconnect = mocker.patch.object(default_network, "reconnect")
+    reconnect = mocker.patch("weave_cli.engine.recreated_networks.reconnect")
     engine = FakeEngine()
     reporter = FakeReporter()
     for name in ("idle", "copied"):
@@ -25,6 +25,17 @@ def test_a_container_that_stays_locked_is_named_and_stops_no_other(mocker):
     assert [call.args[1].name for call in reconnect.call_args_list] == ["idle"]
     (warning,) = reporter.notices
     assert "container copied" in warning and warning.endswith("weave relaunch --recreate plugin")
+
+
+def test_containers_are_started_oldest_first_but_after_their_dependencies(mocker):
+    mocker.patch("weave_cli.engine.recreated_networks.reconnect")
+    start = mocker.patch("weave_cli.engine.recreated_networks.start_if_due")
+    engine = FakeEngine()
+    for name, depends_on in {"first": "", "app": "db:service_started:false", "db": "", "last": ""}.items():
+        labels = {"com.docker.compose.service": name, "com.docker.compose.depends_on": depends_on}
+        engine.add(name, is_running=False, member_of="removed", labels=labels)
+    default_network._reconnect_all(engine.client, "name-of-removed", FakeReporter())
+    assert [call.args[1].name for call in start.call_args_list] == ["first", "db", "app", "last"]
 
 
 def test_an_interrupted_wait_names_the_locked_container(mocker):

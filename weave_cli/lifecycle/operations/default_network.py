@@ -9,7 +9,6 @@ from weave_cli.attach.bridge import warn_about_ipv6_filter
 from weave_cli.base.busy_containers import collect_busy
 from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.errors import DockerError
 from weave_cli.base.escaping import quote_word
 from weave_cli.base.names import MESH_DRIVER, MULTICAST_OPTION
 from weave_cli.base.reporter import Reporter
@@ -19,7 +18,8 @@ from weave_cli.deploy.observation import read_default_networks
 from weave_cli.engine import networks
 from weave_cli.engine.client import Docker
 from weave_cli.engine.docker_network import DockerNetwork
-from weave_cli.engine.reconnection import DisconnectedContainer, list_disconnected, reconnect, start_if_due
+from weave_cli.engine.reconnection import list_disconnected
+from weave_cli.engine.recreated_networks import Outcome, restore_containers
 from weave_cli.lifecycle.operations.gateway_bridge import ensure_gateway_ipv6, ensure_gateway_settings
 from weave_cli.lifecycle.pending import find_pending_network
 from weave_cli.lifecycle.session import LaunchSession, Session
@@ -92,9 +92,10 @@ def _reconnect_all(client: Docker, network: str, reporter: Reporter) -> None:
             with collect_busy() as skipped:
                 found = [entry for entry in list_disconnected(client, network) if entry.id not in tried]
             busy = skipped
-            for container in found:
-                tried.add(container.id)
-                _reconnect_or_warn(client, container, network, reporter)
+            tried.update(container.id for container in found)
+            for outcome, message in restore_containers(client, network, found):
+                if outcome is Outcome.FAILED:
+                    reporter.notice(f"WARNING: {message}")
             if not busy or read_steady() > deadline:
                 break
             reporter.progress(f"waiting for Docker to unlock {', '.join(busy.values())}")
@@ -105,20 +106,6 @@ def _reconnect_all(client: Docker, network: str, reporter: Reporter) -> None:
                 f"WARNING: Docker has locked container {name}, so it is not on the new network {network}."
                 "\nTo reconnect it: weave relaunch --recreate plugin"
             )
-
-
-def _reconnect_or_warn(
-    client: Docker, container: DisconnectedContainer, network: str, reporter: Reporter
-) -> None:
-    try:
-        reconnect(client, container, network)
-    except DockerError as error:
-        reporter.notice(f"WARNING: {error.message}\nTo reconnect it: {container.connect_command(network)}")
-        return
-    try:
-        start_if_due(client, container)
-    except DockerError as error:
-        reporter.notice(f"WARNING: {error.message}")
 
 
 def remove_old_network(session: Session, name: str) -> None:

@@ -1,0 +1,70 @@
+"""The plugin starts containers in the order of Compose's `depends_on`, and otherwise the oldest first."""
+
+import pytest
+
+from tests.unit.plugin.assembled.test_recovery import fail_to_start
+
+
+def make_labels(name, depends_on):
+    """The name is PROJECT-SERVICE-NUMBER."""
+    project, service, _ = name.split("-")
+    entries = ",".join(f"{other}:service_started:false" for other in depends_on.split())
+    values = {"project": project, "service": service, "depends_on": entries, "oneoff": "False"}
+    return {f"com.docker.compose.{key}": value for key, value in values.items()}
+
+
+def stop_plugin(host, names):
+    host.plugin.stop()
+    fail_to_start(host, *names)
+    return host.start_plugin
+
+
+def remove_network(host, names):
+    host.docker.remove_network("weave")
+    fail_to_start(host, *names)
+    return host.docker.prune_networks
+
+
+def list_starts(host, containers, fail, networks=None):
+    """containers: the dependencies of each, oldest first."""
+    host.launch()
+    for name, depends_on in containers.items():
+        network = (networks or {}).get(name, "weave")
+        host.docker.run(name, network, restart="always", Labels=make_labels(name, depends_on))
+    host.docker.stop(*reversed(containers))
+    recover = fail(host, containers)
+    started = []
+    host.engine.on_start = lambda container: started.append(container.name)
+    recover()
+    host.wait(5)
+    return " ".join(started)
+
+
+@pytest.mark.parametrize("fail", [stop_plugin, remove_network])
+@pytest.mark.parametrize(
+    ("containers", "expected"),
+    [
+        ({"a-app-1": "db", "b-web-1": "", "a-db-1": ""}, "a-db-1 a-app-1 b-web-1"),
+        (
+            {"a-web-1": "app", "a-app-1": "cache db", "a-db-1": "", "a-db-2": ""},
+            "a-db-1 a-db-2 a-app-1 a-web-1",
+        ),
+        ({"a-app-1": "db", "b-db-1": ""}, "a-app-1 b-db-1"),
+        ({"a-app-1": "db", "a-db-1": "app db", "b-web-1": ""}, "a-db-1 a-app-1 b-web-1"),
+    ],
+    ids=["updated", "chain with a missing service", "other project", "cycle"],
+)
+def test_dependencies_start_first(host, fail, containers, expected):
+    assert list_starts(host, containers, fail) == expected
+
+
+@pytest.mark.parametrize(
+    ("containers", "expected"),
+    [
+        ({"a-app-1": "side", "a-vpn-1": "", "a-side-1": "vpn"}, "a-vpn-1 a-side-1 a-app-1"),
+        ({"a-vpn-1": "side", "a-side-1": "vpn"}, "a-vpn-1 a-side-1"),
+    ],
+    ids=["a service depends on it", "its owner depends on it"],
+)
+def test_a_sidecar_follows_its_owner(host, containers, expected):
+    assert list_starts(host, containers, stop_plugin, {"a-side-1": "container:a-vpn-1"}) == expected
