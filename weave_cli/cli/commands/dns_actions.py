@@ -11,6 +11,7 @@ import click
 from weave_cli.attach.dns import find_dns_server
 from weave_cli.base.error_codes import Code, ExitStatus, NoticeCode
 from weave_cli.base.errors import HostError, RouterError, UsageError
+from weave_cli.base.escaping import quote_argument
 from weave_cli.base.names import DEFAULT_DOMAIN, EXTERN_OWNER
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.framework.output_options import get_output, report_no_effect
@@ -29,6 +30,7 @@ from weave_cli.router_api.dns_client import (
 )
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 from weave_cli.router_api.report.limited_names import LimitedNames, read_limited_names
+from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.responses import NoDnsError
 from weave_cli.router_api.sync import RouterClient
 
@@ -99,17 +101,35 @@ def _explain_failure(action: str, address: int, error: RouterError) -> str:
 def dns_lookup(*, name: str) -> None:
     settings = read_settings()
     addresses = look_up_name(name, settings)
-    limited = None if addresses else read_limited_names(read_report(settings))
+    report = None if addresses else read_report(settings)
+    limited = read_limited_names(report) if report else None
     if limited and "." not in name.strip("."):  # on such a host, weaveDNS forwards every short name
         addresses = look_up_name(limited.qualify(name), settings)
-    if not addresses:
+    if report and not addresses:
+        explanation = _explain_limit(name, limited) if limited else _suggest_networks(name, report)
         get_output().notice(
-            (limited and _explain_limit(name, limited))
-            or f"weaveDNS does not know {name}; 'weave status dns' lists all names.",
+            explanation or f"weaveDNS does not know {name}; 'weave status dns' lists all names.",
             NoticeCode.NOTHING_TO_DO,
         )
     text = "".join(f"{address}\n" for address in addresses)
     get_output().emit("Lookup", {"name": name, "addresses": list(addresses)}, text=text)
+
+
+def _suggest_networks(name: str, report: Report) -> str:
+    """Suggest NAME.NETWORK for a name that only containers can resolve; empty if it is no such name."""
+    if (dns := report.get("DNS")) is None:
+        return ""
+    short = name.lower().rstrip(".").removesuffix(f".{dns['Domain'].lower().strip('.')}")
+    networks = {
+        endpoint["Network"]
+        for record in dns.get("Containers", ())
+        for endpoint in record["Endpoints"]
+        if endpoint["Network"] and short in map(str.lower, endpoint["Names"])
+    }
+    if not networks:
+        return ""
+    commands = (f"\n  weave dns-lookup {quote_argument(f'{short}.{each}')}" for each in sorted(networks))
+    return f"{short} resolves only in containers on its network. Here, add the network:{''.join(commands)}"
 
 
 def _explain_limit(name: str, names: LimitedNames) -> str:
