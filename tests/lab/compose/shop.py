@@ -1,4 +1,4 @@
-"""The Compose project of the guide, on three hosts."""
+"""The Compose project of the tutorial, on three hosts."""
 
 from __future__ import annotations
 
@@ -15,7 +15,8 @@ from tests.lab.hosts import LabHost
 from tests.lab.operations import address
 
 DOCS: Final = Path(__file__).parents[3] / "docs"
-IMAGES: Final = (("busybox:1.37", "nginx", "redis:7"), ("busybox:1.37", "postgres:15"), ("busybox:1.37",))
+#: Compose also needs the images of services that run on other hosts.
+IMAGES: Final = ("busybox:1.37", "postgres:15", "redis:7")
 Hosts = tuple[LabHost, LabHost, LabHost]
 
 
@@ -36,9 +37,13 @@ def prepare_host(host: LabHost) -> None:
     """Give the host its images, Compose and the files, and make weaveDNS its default."""
     host.run("weave dns-default enable")
     host.restart_engine()
-    shop_images.load(host, *IMAGES[host.number - 1])
+    shop_images.load(host, *IMAGES)
     compose_plugin.install(host)
     shutil.copytree(DOCS / "examples/shop", host.outside("/tmp/shop"))
+
+
+def start_services(host: LabHost, override: str) -> None:
+    host.run(f"cd /tmp/shop && cp {override} compose.override.yaml && docker compose up -d", timeout=180)
 
 
 def find_container(host: LabHost, service: str) -> Container:

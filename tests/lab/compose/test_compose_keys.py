@@ -52,6 +52,7 @@ def test_names_from_a_compose_file(joined_pair: tuple[LabHost, LabHost], compose
     for name in ("db", "store", "store.example.com", "sql"):
         wait_for_answer(near, "app", f"{name}.", db)
     assert not look_up(near, "app", "database."), "Compose links only to containers on its own host"
-    if compose == "docker compose":  # Compose 1.29 also requires that they run
-        near.run(f"{project} create db && {compose} up -d --no-deps --force-recreate app")
-        wait_for_answer(near, "app", "database.", db)
+    override = 'services: {db: {deploy: {replicas: 0}}, app: {external_links: ["db:database"]}}'
+    near.run("cat >/tmp/keys/docker-compose.override.yml", stdin=override)
+    near.run(f"{project} up -d")
+    wait_for_answer(near, "app", "database.", db)

@@ -1,4 +1,4 @@
-"""The shop of docs/guides/compose.md on three hosts, with that page's commands and docs/examples/shop.
+"""docs/examples/shop behind nginx on three hosts, as in docs/reference/compose.md.
 
 `-s` shows how long each failover took.
 """
@@ -15,19 +15,18 @@ import pytest
 from tests.lab.checks import until
 from tests.lab.compose import shop_images
 from tests.lab.compose.shop import (
-    DOCS,
     Container,
     Hosts,
     find_container,
     prepare_host,
     request,
     show,
+    start_services,
     wait_for_spread,
 )
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.operations import at_once, launch_joined, networks
 
-PAGE: Final = (DOCS / "guides/compose.md").read_text()
 FULL_NAME: Final = "api.shop.weave.local"
 #: If three replicas get equal shares, this many requests miss one with a probability below 1e-7.
 ENOUGH_REQUESTS: Final = 45
@@ -36,13 +35,15 @@ ENOUGH_REQUESTS: Final = 45
 @pytest.mark.night
 def test_the_shop_runs_on_three_hosts(lab: Lab, spare_trio: Hosts) -> None:
     hosts = spare_trio
-    host1, host2, _ = hosts
+    host1, host2, host3 = hosts
     at_once(*(partial(prepare_host, host) for host in hosts))
     launch_joined(hosts)
     host1.run("weave network create shop")
     until(lambda: all("shop" in networks(host) for host in hosts), 30, "all hosts have the network")
-    for number, arguments in re.findall(r"^host(\d)\$ docker compose (up .*)$", PAGE, re.MULTILINE):
-        hosts[int(number) - 1].run(f"cd /tmp/shop && docker compose {arguments}", timeout=180)
+    shop_images.load(host1, "nginx")
+    start_services(host2, "host2.yaml")
+    start_services(host3, "host3.yaml")
+    start_services(host1, "host1-nginx.yaml")
 
     replicas = [find_container(host, "api") for host in hosts]
     db = find_container(host2, "db")

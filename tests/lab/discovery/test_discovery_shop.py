@@ -16,14 +16,22 @@ import pytest
 from tests.lab import conda_forge
 from tests.lab.checks import until
 from tests.lab.compose import shop_images
-from tests.lab.compose.shop import DOCS, Hosts, find_container, prepare_host, show, wait_for_spread
+from tests.lab.compose.shop import (
+    DOCS,
+    Hosts,
+    find_container,
+    prepare_host,
+    show,
+    start_services,
+    wait_for_spread,
+)
 from tests.lab.discovery.discovery_client import directory, list_command, list_containers
 from tests.lab.discovery.load import REQUEST, Sample, losing_no_request, repeating
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.needs import CACHE
 from tests.lab.operations import at_once, launch_joined, networks
 
-_COMPOSE: Final = "cd /tmp/shop && COMPOSE_FILE=docker-compose.yml:traefik.yml:lab.yml docker compose"
+_PAGE: Final = (DOCS / "guides/discovery.md").read_text()
 
 
 @pytest.mark.night
@@ -31,14 +39,15 @@ def test_one_traefik_serves_the_replicas_of_three_hosts(lab: Lab, spare_trio: Ho
     hosts = spare_trio
     front = hosts[0]
     at_once(*(partial(prepare_host, host) for host in hosts))
-    install_traefik(hosts)
+    install_traefik(front)
     launch_joined(hosts)
     front.run("weave network create shop")
     until(lambda: all("shop" in networks(host) for host in hosts), 30, "all hosts have the network")
     front.run("weave discovery enable --real-names shop")
-    page = (DOCS / "guides/discovery.md").read_text()
-    for number, arguments in re.findall(r"^host(\d)\$ docker compose (up .*)$", page, re.MULTILINE):
-        hosts[int(number) - 1].run(f"{_COMPOSE} {arguments}", timeout=180)
+    start_services(hosts[1], "host2.yaml")
+    start_services(front, "host1.yaml")
+    for command in re.findall(r"^host3\$ (.*)$", _PAGE, re.MULTILINE):
+        hosts[2].run(f"cd /tmp/shop && {command}", timeout=180)
     wait_for_spread(front, [find_container(host, "api") for host in hosts])
     check_prometheus(hosts)
     check_relaunch(hosts)
@@ -51,22 +60,19 @@ def test_one_traefik_serves_the_replicas_of_three_hosts(lab: Lab, spare_trio: Ho
         show(f"lost host: out of the list after {time.monotonic() - began:.1f} s")
 
 
-def install_traefik(hosts: Hosts) -> None:
+def install_traefik(host: LabHost) -> None:
     """The program is mounted into a small image, because importing its 270 MB takes long."""
     program = conda_forge.prepare("traefik=3", CACHE / "traefik-3/traefik")
     archive = shop_images.prepare() / "busybox.tar"  # it has the dynamic loader
-    hosts[0].run(f"docker import --change 'ENTRYPOINT [\"/traefik\"]' {archive} traefik:3.7")
-    for host in hosts:
-        override = {"services": {"traefik": {"volumes": [f"{program}:/traefik:ro"]}}}
-        host.outside("/tmp/shop/lab.yml").write_text(json.dumps(override))
+    host.run(f"docker import --change 'ENTRYPOINT [\"/traefik\"]' {archive} traefik:3.7")
+    override = host.outside("/tmp/shop/host1.yaml")
+    override.write_text(override.read_text().replace("volumes: [", f'volumes: ["{program}:/traefik:ro", '))
 
 
 def check_prometheus(hosts: Hosts) -> None:
     """Prometheus, which does not run as root, finds each replica with its port and its host."""
     front, program = hosts[0], conda_forge.prepare("prometheus", CACHE / "prometheus/prometheus")
-    (config,) = re.findall(
-        r"```yaml\n(scrape_configs:.*?)```", (DOCS / "guides/discovery.md").read_text(), re.DOTALL
-    )
+    (config,) = re.findall(r"```yaml\n(scrape_configs:.*?)```", _PAGE, re.DOTALL)
     front.outside("/tmp/prometheus.yml").write_text(config)
     front.run(
         f"docker run -d --name prometheus --net=shop -u 65534 --tmpfs /data -v {program}:/prometheus:ro"
@@ -108,7 +114,8 @@ def check_redeploy(hosts: Hosts) -> None:
 
 def recreate_replica(host: LabHost, samples: list[Sample]) -> None:
     began = time.time()
-    host.run(f"{_COMPOSE} up -d --no-deps --force-recreate --wait api", timeout=180)
+    (command,) = re.findall(r"`(docker compose up .*?)`", _PAGE)
+    host.run(f"cd /tmp/shop && {command}", timeout=180)
     name = find_container(host, "api").hostname
     served = until(lambda: [sample for sample in samples if name in sample.output], 90, "it gets a request")
     healthy_ns = host.run(

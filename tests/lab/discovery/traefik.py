@@ -1,4 +1,4 @@
-"""A real Traefik with the settings of docs/examples/shop/traefik.yml, and small sites behind it."""
+"""A real Traefik with the settings of docs/examples/shop/host1.yaml, and small sites behind it."""
 
 from __future__ import annotations
 
@@ -12,8 +12,9 @@ from tests.lab.compose.shop import DOCS
 from tests.lab.hosts import LabHost
 from tests.lab.needs import CACHE
 
-_EXAMPLE: Final = (DOCS / "examples/shop/traefik.yml").read_text()
-RETRY: Final = "=".join(re.findall(r'traefik\.(\S+\.attempts): "(\d+)"', _EXAMPLE)[0])
+_EXAMPLE: Final = (DOCS / "examples/shop/host1.yaml").read_text()
+_PROJECT: Final = (DOCS / "examples/shop/compose.yaml").read_text()
+RETRY: Final = "=".join(re.findall(r'traefik\.(\S+\.attempts): "(\d+)"', _PROJECT)[0])
 
 
 def format_labels(*labels: str) -> str:

@@ -58,9 +58,8 @@ def _prepare(host: LabHost) -> None:
     boot_with_systemd(host)
     compose_plugin.install(host)
     shutil.copytree(ROOT / "docs/examples", host.outside("/var/lib/tutorial/docs/examples"))
-    shop_images.load(host, "busybox:1.37", "postgres:15")
+    shop_images.load(host, "busybox:1.37", "postgres:15", "redis:7")
     if host.number == 1:
-        shop_images.load(host, "redis:7")
         traefik = conda_forge.prepare("traefik=3", CACHE / "traefik-3/traefik")
         host.run(
             "docker create --name base --entrypoint /traefik busybox:1.37"
@@ -93,7 +92,10 @@ def _follow_host_down_guide(
         return output
 
     old = address(host2, "shop-db-1")
+    override = host1.outside("/var/lib/tutorial/docs/examples/shop/compose.override.yaml")
+    placement = override.read_text()
     host2.power_off()
+    override.write_text(re.sub(r"(?m)^  db: .*\n", "", placement))
     follow(move)
     new = address(host1, "shop-db-1")
     until(lambda: f"db={new} " in follow(check_moved), 60, "the shop uses the new database")
@@ -105,6 +107,7 @@ def _follow_host_down_guide(
     until(lambda: resolves(host2, "shop-api-1", "db") == old, 60, "host2 uses its own database")
     assert resolves(host1, "shop-api-1", "db") == new
 
+    override.write_text(placement)
     follow(move_back)
     until(lambda: resolves(host1, "shop-api-1", "db") == old, 20, "the name leads to host2")
     until(lambda: f"db={old} " in follow(check_back), 60, "the shop uses the old database")
@@ -145,7 +148,7 @@ def test_the_tutorial_works_as_written(
         transcript += output
         if expected:
             _compare(output, expected)
-        if command.endswith("up -d traefik"):  # the reader is told to wait here
+        if command == "weave status dns":  # the reader is told to wait here
             until(lambda: two_hosts[0].run("curl -fs localhost:8080/health"), 60, "Traefik has started")
 
     hosts_by_id = dict(re.findall(r"^(\w{12}) +(host\d) ", transcript, re.MULTILINE))

@@ -52,9 +52,8 @@ def follow_guide(hosts: Hosts) -> None:
     for command in re.findall(r"^host1\$ (weave .*)$", page, re.MULTILINE):
         hosts[0].run(command.replace("create", "create --ipv6"))
     until(lambda: all(len(networks(host)) == 3 for host in hosts), 30, "all hosts have the networks")
-    for number, command in re.findall(r"^host(\d)\$ (docker .*)$", page, re.MULTILINE):
-        with_program = command.replace("proxy.yaml", "proxy.yaml -f lab.yaml")
-        hosts[int(number) - 1].run(f"cd /tmp/edge && {with_program}", timeout=180)
+    for number, command in re.findall(r"^host(\d)\$ (?!weave|curl)(.*)$", page, re.MULTILINE):
+        hosts[int(number) - 1].run(f"cd /tmp/edge && {command}", timeout=180)
 
 
 def prepare_host(host: LabHost) -> None:
@@ -69,7 +68,8 @@ def install_traefik(host: LabHost) -> None:
     """The program is mounted into a small image, because importing it takes long."""
     program = conda_forge.prepare("traefik=3", CACHE / "traefik-3/traefik")
     service = {"image": "busybox:1.37", "entrypoint": ["/traefik"], "volumes": [f"{program}:/traefik:ro"]}
-    host.outside("/tmp/edge/lab.yaml").write_text(json.dumps({"services": {"traefik": service}}))
+    override = host.outside("/tmp/edge/proxy/compose.override.yaml")
+    override.write_text(json.dumps({"services": {"traefik": service}}))
 
 
 def check_projects(hosts: Hosts) -> None:
@@ -80,7 +80,7 @@ def check_projects(hosts: Hosts) -> None:
     check_short_name(two, "shop", "cart", two)
     check_short_name(three, "shop", "cart", two)
     check_short_name(two, "shop", "db", three)
-    check_short_name(two, "blog", "db", three)
+    check_short_name(two, "blog", "db", two)
     check_isolation(hosts)
 
 
@@ -102,5 +102,5 @@ def check_isolation(hosts: Hosts) -> None:
     shops = [find_member(host, "shop-shop-1") for host in (two, three)]
     check_roles(find_member(one, "proxy-traefik-1"), [blog, *shops])
     in_shop = [find_member(two, "shop-shop-1", "shop"), find_member(three, "shop-db-1", "shop")]
-    in_blog = [find_member(two, "blog-blog-1", "blog"), find_member(three, "blog-db-1", "blog")]
+    in_blog = [find_member(two, "blog-blog-1", "blog"), find_member(two, "blog-db-1", "blog")]
     assert list_delivered([*product(in_shop, in_blog), *product(in_blog, in_shop)]) == set()

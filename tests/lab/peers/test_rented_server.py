@@ -23,7 +23,6 @@ from tests.lab.peers.health import wait_until_ok
 from tests.lab.systemd import boot_with_systemd
 
 _DOCS = Path(__file__).parents[3] / "docs"
-_IN_SHOP = "cd /var/lib/shop && export COMPOSE_FILE=docker-compose.yml:traefik.yml"
 _STARTS = "docker inspect -f '{{.Name}} {{.State.StartedAt}}' $(docker ps -q)"
 
 
@@ -47,8 +46,8 @@ def follow(steps: list[tuple[str, str]], hosts: dict[str, LabHost], **values: st
         command = re.sub("[A-Z_]+", lambda match: values.get(match[0], match[0]), text)
         if command == "systemctl restart docker":
             host.restart_engine()
-        elif command.startswith("docker compose"):
-            host.run(f"{_IN_SHOP} && {command}", timeout=240)
+        elif command.startswith(("docker compose", "cp -i")):
+            host.run(f"cd /var/lib/shop && {command}", timeout=240)
         else:
             output = host.run(output if "weave1_" in command else command, timeout=240)
 
@@ -140,7 +139,7 @@ def test_server_is_reinstalled_at_the_same_address(two_hosts: tuple[LabHost, Lab
 def _install_shop(host: LabHost, *, is_server: bool) -> None:
     compose_plugin.install(host)
     shutil.copytree(_DOCS / "examples/shop", host.outside("/var/lib/shop"))
-    shop_images.load(host, "busybox:1.37", "redis:7" if is_server else "postgres:15")
+    shop_images.load(host, "busybox:1.37", "redis:7", "postgres:15")
     if is_server:
         traefik = conda_forge.prepare("traefik=3", CACHE / "traefik-3/traefik")
         host.run(
@@ -169,7 +168,7 @@ def test_shop_gets_a_new_server(
     tutorial = [
         (prompt, command)
         for prompt, command, _ in read_steps(end="## 6.")
-        if command.startswith(("weave", "docker", "systemctl"))
+        if command.startswith(("weave", "docker", "systemctl", "cp"))
     ]
     follow(tutorial, {"host1": lost, "host2": home})
     _wait_for_site(lost, home)

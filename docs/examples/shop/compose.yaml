@@ -1,11 +1,5 @@
-# See ../../guides/compose.md. Only the last four lines are specific to weave.
+# An ordinary project, for ../../tutorial.md. Each host copies its hostN.yaml to compose.override.yaml.
 services:
-  web:
-    image: nginx
-    restart: always
-    ports: ["8080:80"]
-    volumes: ["./shop.conf:/etc/nginx/conf.d/default.conf:ro"]
-    depends_on: [api]
   api:
     image: busybox:1.37
     restart: always
@@ -28,6 +22,12 @@ services:
       interval: 2s
       retries: 2
     depends_on: [db, cache]
+    expose: [8000]
+    labels:
+      traefik.enable: "true"
+      traefik.http.routers.api.rule: PathPrefix(`/`)
+      traefik.http.routers.api.middlewares: retry
+      traefik.http.middlewares.retry.retry.attempts: "10"
   db:
     image: postgres:15
     restart: always
@@ -39,7 +39,3 @@ services:
     restart: always
 volumes:
   data:
-networks:
-  default:
-    external: true
-    name: shop

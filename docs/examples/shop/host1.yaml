@@ -1,5 +1,6 @@
-# Puts Traefik in front of the replicas on all hosts. See ../../guides/discovery.md.
+# The compose.override.yaml of host1. It adds Traefik: see ../../guides/discovery.md.
 services:
+  db: {deploy: {replicas: 0}} # runs on host2
   traefik:
     image: traefik:3.7
     restart: always
@@ -13,10 +14,5 @@ services:
       # By default, Traefik applies changes only every 2 s, and waits 30 s for a connection.
       - --providers.providersthrottleduration=100ms
       - --serverstransport.forwardingtimeouts.dialtimeout=1s
-  api:
-    expose: [8000]
-    labels:
-      traefik.enable: "true"
-      traefik.http.routers.api.rule: PathPrefix(`/`)
-      traefik.http.routers.api.middlewares: retry
-      traefik.http.middlewares.retry.retry.attempts: "10"
+networks:
+  default: {external: true, name: shop}

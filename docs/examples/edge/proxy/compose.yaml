@@ -1,4 +1,4 @@
-# Traefik as the hub of network edge. See ../../guides/isolate-containers.md.
+# Traefik as the hub of network edge. See ../../../guides/isolate-containers.md.
 name: proxy
 services:
   traefik:

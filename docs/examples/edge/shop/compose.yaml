@@ -1,4 +1,4 @@
-# A project behind proxy.yaml. Each service is a placeholder that responds with its name.
+# A project behind ../proxy. Each service is a placeholder that responds with its name.
 name: shop
 x-service: &service
   image: busybox:1.37
