@@ -30,6 +30,7 @@ from weave_cli.engine.facts import (
 )
 from weave_cli.engine.lookup import inspect_container, inspect_rows, list_container_rows, list_network_rows
 from weave_cli.engine.network_references import is_created_on, is_pinned_to_removed, read_mode
+from weave_cli.engine.saved_state import read_fixed_mac
 from weave_cli.engine.sdk import send_request
 
 #: API versions from which `--mac-address` is an endpoint setting, and from which inspect no longer shows it.
@@ -158,13 +159,13 @@ def _read_endpoint(client: Docker, details: Facts, network: str) -> Mapping[str,
     endpoint: Mapping[str, Any] = details["NetworkSettings"]["Networks"][network]
     kept = {key: endpoint[key] for key in _PERSISTENT_SETTINGS if endpoint.get(key)}
     options = dict(endpoint.get("DriverOpts") or {})
-    if is_created_on(details, network) and (mac := _read_mac(client, details)):
+    if mac := _read_mac(client, details, network):
         options[MAC_OPTION] = mac
     aliases = [alias for alias in endpoint.get("Aliases") or () if alias != details["Id"][:SHORT_ID_LENGTH]]
     return {**kept, "DriverOpts": options, "Aliases": aliases}
 
 
-def _read_mac(client: Docker, details: Facts) -> str:
+def _read_mac(client: Docker, details: Facts, network: str) -> str:
     """Return the value of `--mac-address`; empty if there is none, or if Docker preserves it by itself.
 
     For a stopped container it appears only in `Config`, and only before API version 1.52. So a newer engine
@@ -172,6 +173,8 @@ def _read_mac(client: Docker, details: Facts) -> str:
     """
     if is_older(client.api_version, _MAC_IN_ENDPOINT_SINCE):
         return ""
+    if not is_created_on(details, network):
+        return read_fixed_mac(client, details["Id"], network)
     if is_older(client.api_version, _MAC_HIDDEN_SINCE):
         return details["Config"].get("MacAddress") or ""
     oldest = client.version().get("MinAPIVersion") or _MAC_IN_ENDPOINT_SINCE
