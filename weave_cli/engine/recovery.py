@@ -29,6 +29,7 @@ from weave_cli.engine.client import Docker, docker_errors
 from weave_cli.engine.dependencies import Dependencies, read_dependencies
 from weave_cli.engine.facts import Facts, has_restart_policy, read_endpoints, read_networks
 from weave_cli.engine.lookup import inspect_container, inspect_rows, list_container_rows
+from weave_cli.engine.plugin_handshake import ACTIVATE, IS_STOPPING
 
 _DRIVERS: Final = "|".join(ALL_DRIVERS)
 #: A managed plugin's socket is in a directory named after its ID.
@@ -62,6 +63,7 @@ _WEAVE_DOWN: Final = re.compile(
             rf"{_CALL}\S+ bridge not present\. Did you launch weave\?",
             rf"{_CALL}{STARTS_LATER}",
             rf"{_CALL}{WAS_RESTARTED}",
+            rf"{re.escape(ACTIVATE)}: {IS_STOPPING}",
         )
     )
 )

@@ -53,6 +53,7 @@ def failed_container(error: str, *, policy: str = "always", status: str = "exite
         "IpamDriver.RequestAddress: the router did not answer POST /ip/10.32.0.1/10.32.0.0/12 in time",
         'Post "http://%2Frun%2Fdocker%2Fplugins%2Fweavemesh.sock/NetworkDriver.Join": EOF',
         'plugin "weave:swarm" not found',
+        "legacy plugin: Plugin.Activate: the weave plugin is stopping: try again when it runs",
         f"dial unix /run/docker/plugins/{64 * 'a'}/weave-swarm.sock: connect: no such file or directory",
     ],
 )
