@@ -128,7 +128,8 @@ def _find_successors(hosts: list[Evidence]) -> None:
     for absent in (host for host in hosts if host.removal and not host.is_in_mesh and not host.lease):
         for neighbour, connection in neighbours:
             is_same_machine = connection["Outbound"] or neighbour.label == absent.label
-            if neighbour.address == absent.address and is_same_machine:
+            came_later = connection.get("Seconds", 0) <= (absent.absent_s or 0)
+            if neighbour.address == absent.address and is_same_machine and came_later:
                 absent.successor = neighbour.label
 
 

@@ -7,13 +7,16 @@ password. The advice is therefore conditional. It never resets this host, which 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Final
 
 from weave_cli.base.connection_failures import PASSWORD_FAILURES
 from weave_cli.base.escaping import quote_argument
-from weave_cli.base.fixes import NO_FIX, Fix, decide
+from weave_cli.base.fixes import NO_FIX, Fix, advise, decide
 from weave_cli.base.host_port import split_host_port
 from weave_cli.router_api.report.connections import find_refusal
 from weave_cli.router_api.report.mesh import Member, Router
+
+_UNKNOWN_NAME: Final = "OLDNAME"
 
 
 def advise_on_reinstallation(address: str, router: Router, *, is_launched: bool) -> Fix:
@@ -25,6 +28,8 @@ def advise_on_reinstallation(address: str, router: Router, *, is_launched: bool)
     if not (name := _name_member(host, router)):
         return NO_FIX
     fix = advise_on_replaced(f"weave revoke {name}")
+    if name == _UNKNOWN_NAME:
+        fix += advise(f"'weave status members' shows {name}.")
     if is_launched:
         fix += decide("This discards the new host's own mesh", "weave reset", when="Next, on that host")
     dial = f" --dial {quote_argument(host if port == str(router['Port']) else address)}" if port else ""
@@ -73,7 +78,7 @@ def _name_member(host: str, router: Router) -> str:
         return _identify(matches[0], members)
     # Hosts behind one NAT share an address, and that of a host without a share of the range is not kept.
     is_possible = matches or any(not addresses.get(member["Name"]) for member in absent)
-    return "OLDNAME" if is_possible else ""
+    return _UNKNOWN_NAME if is_possible else ""
 
 
 def _identify(member: Member, members: Sequence[Member]) -> str:
