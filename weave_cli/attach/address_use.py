@@ -11,6 +11,7 @@ from weave_cli.attach.address_fixes import advise_on_replacement
 from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError, UsageError
+from weave_cli.base.fixes import Fix
 from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, PLUGIN_DRIVERS
 from weave_cli.base.reporter import Reporter
 from weave_cli.engine import lookup
@@ -152,7 +153,7 @@ def warn_about_conflicts(
         )
 
 
-def _advise(client: Docker, api: RouterClient, used: UsedAddress) -> str:
+def _advise(client: Docker, api: RouterClient, used: UsedAddress) -> Fix:
     ipam = api.read_report().get("IPAM")
     return advise_on_replacement(client, used, ipam, _read_local_problems(api, used.network))
 

@@ -22,7 +22,7 @@ from weave_cli.base.escaping import escape_line, quote_argument
 
 
 class Safe(Enum):
-    """The commands that `paste` accepts. Each `{}` takes one argument."""
+    """The commands that `paste` accepts. Braces stand for its arguments."""
 
     # These only read.
     DOCTOR = "weave doctor"
@@ -31,6 +31,7 @@ class Safe(Enum):
     CONTAINER_LOG = "docker logs {}"
     SERVICE_LOG = "journalctl --no-pager -u {}"
     ROUTER_LOG = "docker logs weave || journalctl -u weave-router"
+    DOCKER_VERSION = "docker version"
     DISK_USAGE = "df -h; docker system df"
     PING = "ping -c 3 {}"
     LOOK_UP = "getent hosts {}"
@@ -43,10 +44,21 @@ class Safe(Enum):
     RECREATE = "weave relaunch --recreate {}"
     RESTART_DAEMON = "docker restart {}"
     RESTART_SERVICE = "systemctl restart {}"
+    UNPAUSE_DAEMON = "docker unpause {}"
+    ENABLE_PLUGIN = "docker plugin enable {}"
+    RESTART_PLUGIN = "docker plugin disable -f {0}; docker plugin enable {0}"
 
     # These put back something of weave's own.
     BUILD_IMAGE = "weave setup"
     RESTORE_DISCOVERY = "weave discovery enable {}"
+    RESTORE_UNITS = "weave launch --resume && weave install-service"
+    REGISTER_ADDRESS = "weave attach {} {}"
+    REGISTER_DNS_SERVER = "resolvectl domain {0} {1} && resolvectl dns {0} {2}"
+    RESTORE_PORT = "ip link set {0} master {1} && ip link set {0} type bridge_slave hairpin on"
+    SET_PORT_MTU = (
+        "nsenter -t $(docker inspect -f '{{{{.State.Pid}}}}' {0}) -n ip link set {1} mtu {3}"
+        " && ip link set {2} mtu {3}"
+    )
 
 
 #: The commands that `allow_traffic` accepts. Each only adds a rule that accepts packets.
@@ -87,6 +99,9 @@ class Fix:
 
 
 NO_FIX: Final = Fix((), ())
+#: Introduces the command of a decision.
+RUN: Final = ", run: "
+MODULE_COST: Final = "A kernel module is loaded for the whole host"
 
 
 def paste(command: Safe, *arguments: str) -> Fix:
@@ -113,7 +128,14 @@ def decide(cost: str, command: str, *, when: str = "To go ahead") -> Fix:
     command: a complete line for a shell, with its arguments quoted.
     when: the condition or the place, such as "If that host is gone" or "On that host".
     """
-    return Fix((), (Comment(_to_line(f"{cost}. {when}, run:"), escape_line(command)),))
+    return Fix((), (Comment(_to_line(f"{cost}. {when}{RUN}"), escape_line(command)),))
+
+
+def offer(fix: Fix, cost: str) -> Fix:
+    """Turn commands to paste into a decision, where the user may not want their result."""
+    if not fix.commands:
+        return advise(f"{cost}.") + fix
+    return decide(cost, "; ".join(fix.commands)) + Fix((), fix.comments)
 
 
 def advise(text: str) -> Fix:

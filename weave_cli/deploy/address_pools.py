@@ -8,18 +8,21 @@ such as 10.0.0.0/8, does no harm until Docker has used it up to that point.
 from __future__ import annotations
 
 import platform
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from ipaddress import IPv4Network
 from typing import Any, Final, NamedTuple
 
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import HostError
+from weave_cli.base.fixes import Fix, advise, decide
 from weave_cli.base.names import DEFAULT_RANGE, DOCKER_GATEWAY_BRIDGE
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
+from weave_cli.deploy.gateway_isolator import should_isolate
 from weave_cli.engine import lookup
-from weave_cli.engine.client import Docker, open_docker, read_info
+from weave_cli.engine.client import Docker, open_docker, read_engine_facts, read_info
 from weave_cli.engine.docker_network import list_subnets
+from weave_cli.engine.gateway_settings import STANDARD_MTU, HostSettings, choose_options, format_creation
 from weave_cli.engine.support import check_supported
 from weave_cli.host.netlink.routes import list_routes
 
@@ -44,8 +47,7 @@ _NEXT_BRIDGES: Final = 32
 
 class Conflict(NamedTuple):
     message: str
-    fix: str
-    """A shell command."""
+    fix: Fix
 
 
 def check_pools(settings: Settings, address_range: str | None, reporter: Reporter) -> None:
@@ -75,14 +77,17 @@ def check_pools_as_client(client: Docker) -> None:
     routes = [subnet for network in networks for subnet in list_subnets(network) if ":" not in subnet]
     if client.settings.endpoint.is_socket and platform.system() == "Linux":
         routes += (str(route) for route, _ in list_routes())
-    if conflict := find_conflict(info, DEFAULT_RANGE, routes):
+    # Only root on that host can ask its kernel. If weave cannot isolate the bridge, the plugin says so.
+    by_weave = not read_engine_facts(client).is_in_swarm
+    if conflict := find_conflict(info, DEFAULT_RANGE, routes, by_weave=lambda: by_weave):
         raise _refusal(conflict)
 
 
 def _refusal(conflict: Conflict) -> HostError:
     return HostError(
         conflict.message,
-        hint=f"Choose another range with --ipalloc-range, the same on all hosts, or run: {conflict.fix}",
+        hint="Choose another range with --ipalloc-range, the same on all hosts.\n"
+        f"To keep this one: {conflict.fix}",
         code=Code.RANGE_OVERLAP,
     )
 
@@ -92,11 +97,17 @@ def read_conflict(client: Docker, address_range: str) -> Conflict | None:
     if lookup.inspect_network(client, DOCKER_GATEWAY_BRIDGE) is not None:
         return None
     info = read_info(client)  # a refusal lists none
-    return find_conflict(info, address_range, (str(route) for route, _ in list_routes()))
+    routes = (str(route) for route, _ in list_routes())
+    return find_conflict(info, address_range, routes, by_weave=lambda: should_isolate(client))
 
 
-def find_conflict(info: Mapping[str, Any], address_range: str, routes: Iterable[str]) -> Conflict | None:
-    """Predict the bridge's subnet: Docker takes the first one for which the host has no route."""
+def find_conflict(
+    info: Mapping[str, Any], address_range: str, routes: Iterable[str], *, by_weave: Callable[[], bool]
+) -> Conflict | None:
+    """Predict the bridge's subnet: Docker takes the first one for which the host has no route.
+
+    by_weave: whether weave would isolate a new bridge. It is called only if there is a conflict.
+    """
     pools = _read_pools(info)
     ours = _parse(address_range)
     used = list(map(_parse, routes))
@@ -104,15 +115,22 @@ def find_conflict(info: Mapping[str, Any], address_range: str, routes: Iterable[
     if subnet is None or not subnet.overlaps(ours):
         return None
     other = _find_free([*pools, *_BUILT_IN, _LAST_RESORT], [*used, ours])
-    option = "-o com.docker.network.bridge"
     return Conflict(
         f"Docker's default-address-pools would give {DOCKER_GATEWAY_BRIDGE} the subnet {subnet},"
         f" which overlaps with weave's range {ours}",
-        f"docker network create --subnet {other} {option}.name={DOCKER_GATEWAY_BRIDGE}"
-        f" {option}.enable_icc=false {DOCKER_GATEWAY_BRIDGE}"
+        _advise_on_bridge(other, by_weave=by_weave())
         if other
-        else "ip route  # all private subnets are in use: free one for Docker",
+        else advise("all private subnets are in use: free one for Docker"),
     )
+
+
+def _advise_on_bridge(subnet: IPv4Network, *, by_weave: bool) -> Fix:
+    """The next launch adds the host's other settings, and keeps the subnet."""
+    cost = f"This host then cannot reach other machines in {subnet}"
+    if not by_weave:
+        cost += ", and Docker sends the traffic of all bridges through FORWARD, which can cut off guests"
+    options = choose_options(HostSettings({}, STANDARD_MTU), by_weave=by_weave)
+    return decide(cost, format_creation([f"--subnet={subnet}"], options))
 
 
 def list_next_subnets(info: Mapping[str, Any], routes: Iterable[str]) -> list[IPv4Network]:
@@ -123,6 +141,11 @@ def list_next_subnets(info: Mapping[str, Any], routes: Iterable[str]) -> list[IP
     while len(subnets) < _NEXT_BRIDGES and (subnet := _find_free(pools, [*used, *subnets])):
         subnets.append(subnet)
     return subnets
+
+
+def list_pools(info: Mapping[str, Any]) -> list[str]:
+    """Return the IPv4 ranges from which Docker takes the subnets of its bridges."""
+    return [str(pool.base) for pool in _read_pools(info) or _BUILT_IN]
 
 
 def _read_pools(info: Mapping[str, Any]) -> list[Pool]:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from hashlib import sha256
 from typing import Any, Final, NamedTuple
 
+from weave_cli.base.fixes import Fix, Safe, paste
 from weave_cli.base.names import DEFAULT_RANGE
 from weave_cli.deploy import flags
 from weave_cli.deploy.config_values import DOCKER_ARGS, Values, list_changed
@@ -168,7 +169,7 @@ class Pending(NamedTuple):
     """A part of the stored configuration that is not in effect."""
 
     message: str
-    fix: str = "weave relaunch"
+    fix: Fix = paste(Safe.RELAUNCH)
     missing: Component | None = None
     """The daemon, if the cause is that it is not running."""
 

@@ -1,4 +1,4 @@
-"""Decides how a new docker_gwbridge isolates its containers, and keeps it off the mesh's subnets."""
+"""Creates docker_gwbridge, and keeps it off the mesh's subnets."""
 
 from __future__ import annotations
 
@@ -11,24 +11,11 @@ from docker.types import IPAMPool
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, PLUGIN_DRIVERS
 from weave_cli.deploy.address_pools import list_next_subnets
 from weave_cli.engine import gateway_network, lookup, networks
-from weave_cli.engine.client import Docker, read_engine_facts, read_info
+from weave_cli.engine.client import Docker, read_info
 from weave_cli.engine.errors import QueryError
 from weave_cli.engine.facts import Facts
 from weave_cli.engine.gateway_settings import HostSettings, is_isolated_by_weave
-from weave_cli.host.firewall.gateway_isolation import can_isolate, filters_all_bridges
 from weave_cli.host.netlink.routes import list_routes
-
-
-def should_isolate(client: Docker, *, did_before: bool = False) -> bool:
-    """Whether weave, rather than Docker, is to isolate a new bridge. Raises DockerError.
-
-    Docker's way changes nothing on a host that filters all bridges already, and a swarm depends on it.
-    Docker filters all bridges before 27.3, and with `"userland-proxy": false`. Weave's way needs the module
-    br_netfilter to be loaded, or nft_meta_bridge (Linux 5.3). A bridge from before 0.8.0 has Docker's option.
-    """
-    if filters_all_bridges() and not did_before:
-        return False
-    return not read_engine_facts(client).is_in_swarm and can_isolate()
 
 
 def create_new_gateway(client: Docker, settings: HostSettings, *, with_ipv6: bool, by_weave: bool) -> None:

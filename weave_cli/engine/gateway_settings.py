@@ -8,10 +8,12 @@ bridge that it creates itself. All other settings of dockerd apply to every brid
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import shlex
+from collections.abc import Mapping, Sequence
 from enum import Enum, auto
 from typing import Any, Final, NamedTuple
 
+from weave_cli import __version__
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, LABEL, MTU_OPTION
 
 NAME_OPTION: Final = "com.docker.network.bridge.name"
@@ -39,7 +41,7 @@ _BUILT_IN: Final = {
     "com.docker.network.host_ipv4": "",
     "com.docker.network.host_ipv6": "",
 }
-_STANDARD_MTU: Final = int(_BUILT_IN[MTU_OPTION])
+STANDARD_MTU: Final = int(_BUILT_IN[MTU_OPTION])
 
 
 class Creator(Enum):
@@ -96,8 +98,18 @@ def choose_options(settings: HostSettings, *, by_weave: bool) -> dict[str, str]:
     All weave networks share the bridge, so either weave or Docker isolates it, whatever the defaults say.
     """
     options = {NAME_OPTION: DOCKER_GATEWAY_BRIDGE, ICC_OPTION: "true" if by_weave else "false"}
-    needs_mtu = MTU_OPTION not in settings.defaults and settings.uplink_mtu < _STANDARD_MTU
+    needs_mtu = MTU_OPTION not in settings.defaults and settings.uplink_mtu < STANDARD_MTU
     return {**options, MTU_OPTION: str(settings.uplink_mtu)} if needs_mtu else options
+
+
+def format_creation(
+    arguments: Sequence[str], options: Mapping[str, str], labels: Mapping[str, str] | None = None
+) -> str:
+    """Return the command that creates the bridge. Without other `labels`, it becomes weave's own."""
+    labels = {LABEL: __version__} if labels is None else labels
+    settings = [f"--label={key}={value}" for key, value in labels.items()]
+    settings += (f"--opt={key}={value}" for key, value in options.items())
+    return shlex.join(["docker", "network", "create", *arguments, *settings, DOCKER_GATEWAY_BRIDGE])
 
 
 def list_differences(bridge: Mapping[str, Any], settings: HostSettings) -> list[Difference]:
@@ -121,4 +133,4 @@ def list_differences(bridge: Mapping[str, Any], settings: HostSettings) -> list[
 
 def parse_mtu(text: str) -> int:
     """Docker uses the standard MTU for 0 and for negative values."""
-    return (int(text) if text.isdecimal() else 0) or _STANDARD_MTU
+    return (int(text) if text.isdecimal() else 0) or STANDARD_MTU

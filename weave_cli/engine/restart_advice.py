@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
 from weave_cli.base.escaping import quote_argument
+from weave_cli.base.fixes import Fix, advise, decide, restart_containers
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import Facts, read_row_name
@@ -21,20 +22,40 @@ class _Reconnection(NamedTuple):
     connect: str
 
 
-def advise_on_restart(
-    client: Docker,
-    names: Sequence[str],
-    *,
-    networks: Collection[str] = (),
-    change: str = "",
-    stays_down: bool = False,
-) -> str:
-    """Return a line for a shell that restarts these running containers and their sidecars.
+def advise_on_restart(client: Docker, names: Sequence[str], *, networks: Collection[str] = ()) -> Fix:
+    """Restart these running containers and their sidecars. That is a decision if it could delete one.
 
     networks: a container with `--rm` leaves and rejoins these instead, if any are given.
-    change: a command to run while the containers are away. They return even if it fails.
+    """
+    return _advise(client, names, networks)
+
+
+def advise_on_change(
+    client: Docker,
+    names: Sequence[str],
+    change: str,
+    *,
+    cost: str,
+    networks: Collection[str],
+    stays_down: bool = False,
+) -> Fix:
+    """Run the command `change` while these containers are away. They return even if it fails.
+
+    cost: what the change does. networks: a container with `--rm` leaves these instead of stopping.
     stays_down: the containers do not return.
     """
+    return _advise(client, names, networks, change=change, cost=cost, stays_down=stays_down)
+
+
+def _advise(
+    client: Docker,
+    names: Sequence[str],
+    networks: Collection[str],
+    *,
+    change: str = "",
+    cost: str = "",
+    stays_down: bool = False,
+) -> Fix:
     rows = lookup.list_container_rows(client)
     inspected = lookup.inspect_rows(client, _add_sidecars(rows, names))
     if inspected.busy:
@@ -58,17 +79,21 @@ def advise_on_restart(
 
     leave = _join(_format("stop", first) if stops else "", *(step.disconnect for step in reconnections))
     if stays_down:
-        return leave
+        return decide(cost, leave)
     start = _join(_format("start" if stops else "restart", first), _format("restart", last))
     steps = (_join(leave, change), *(step.connect for step in reconnections), start)
-    remark = f"  # Docker deletes {', '.join(at_risk)} (--rm) if the start fails" if at_risk else ""
-    return "; ".join(filter(None, steps)) + remark
+    command = "; ".join(filter(None, steps))
+    interrupted = ", ".join([*restarted, *kept_running])
+    costs = [cost, f"It interrupts {interrupted}" if stops and interrupted else ""]
+    if at_risk:
+        costs.append(f"Docker deletes {', '.join(at_risk)} (--rm) if the start fails")
+    return decide(". ".join(filter(None, costs)), command) if any(costs) else restart_containers(command)
 
 
-def advise_on_waiting(busy: Sequence[Facts]) -> str:
+def advise_on_waiting(busy: Sequence[Facts]) -> Fix:
     """Return the advice if there are busy containers. Commands without them would fail, or cut them off."""
     names = ", ".join(sorted(map(read_row_name, busy)))
-    return f"# run 'weave doctor' when these containers are no longer busy: {names}"
+    return advise(f"run 'weave doctor' when these containers are no longer busy: {names}")
 
 
 def _add_sidecars(rows: Sequence[Facts], names: Collection[str]) -> list[Facts]:

@@ -297,7 +297,7 @@ def _try_ipv6_rules(facts: FirewallFacts) -> tuple[bool, str]:
     try:
         return ensure_rules(facts, ipv6=True), ""
     except MissingModulesError as error:
-        return False, f"{error.message}; restart the router after: {advise_on_modules(error.modules)}"
+        return False, f"{error.message}; fix that, and restart the router: {advise_on_modules(error.modules)}"
     except HostError as error:
         return False, error.message
 

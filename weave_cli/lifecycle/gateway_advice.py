@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from weave_cli import __version__
-from weave_cli.base.docker_service import RESTART_EFFECT, find_docker_service
-from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, LABEL, MTU_OPTION
+from weave_cli.base.docker_service import RESTART_COST, find_docker_service
+from weave_cli.base.fixes import Fix, advise, decide
+from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, MTU_OPTION
 from weave_cli.engine import gateway_network, lookup, networks
 from weave_cli.engine.client import Docker, read_engine_facts
 from weave_cli.engine.facts import Facts
@@ -20,13 +19,14 @@ from weave_cli.engine.gateway_settings import (
     HostSettings,
     choose_options,
     find_creator,
+    format_creation,
     is_isolated_by_weave,
     list_differences,
     parse_mtu,
     read_options,
 )
 from weave_cli.engine.reconnection import prepare_reconnect
-from weave_cli.engine.restart_advice import advise_on_restart, advise_on_waiting
+from weave_cli.engine.restart_advice import advise_on_change, advise_on_waiting
 
 _SWARM_TASK_LABEL: Final = "com.docker.swarm.task.id"
 #: Networks of these drivers have their own way out, or none.
@@ -38,8 +38,7 @@ _POOL_OPTIONS: Final = {"Subnet": "--subnet", "IPRange": "--ip-range", "Gateway"
 class GatewayAdvice(NamedTuple):
     message: str
     why: str
-    fix: str
-    """A line for a shell."""
+    fix: Fix
     is_harmful: bool
     """Running containers are more exposed than on an ordinary bridge, or lose large packets."""
 
@@ -72,8 +71,6 @@ def find_advice(client: Docker, bridge: Mapping[str, Any], settings: HostSetting
             "the swarm's containers are isolated from each other only by weave,"
             " and containers cannot reach the swarm's published ports on this host"
         )
-    if _list_ingress(client, bridge):
-        effects.append(RESTART_EFFECT)
     # Unless Docker is configured for a lower MTU, its other bridges have the same problem.
     loses_packets = is_too_large and bool(rows) and _has_mtu_setting(client, settings)
 
@@ -125,19 +122,23 @@ def _list_ports(container: Facts, binding: Difference | None) -> Iterator[str]:
 
 def _describe_fix(
     client: Docker, bridge: Mapping[str, Any], members: Sequence[Facts], settings: HostSettings
-) -> str:
-    """Return commands that take all containers off the bridge, recreate it, and bring them back."""
+) -> Fix:
+    """Take all containers off the bridge, recreate it, and bring them back."""
     tasks = [member for member in members if _SWARM_TASK_LABEL in (member["Config"].get("Labels") or {})]
     if tasks:  # the swarm would replace them as soon as they stop
-        return "# on a manager: docker node update --availability drain NODE; then run 'weave doctor' again"
+        cost = "This moves the swarm's tasks off this host, until you make it active again"
+        drain = decide(cost, "docker node update --availability drain NODE", when="On a manager")
+        return drain + advise("then run 'weave doctor' again")
     ingress = _list_ingress(client, bridge)
     steps = [f"docker network disconnect -f {DOCKER_GATEWAY_BRIDGE} {name}" for name in ingress]
     by_weave = is_isolated_by_weave(bridge) and not _hinders_swarm(client, bridge)
     creation = _describe_creation(bridge, settings, by_weave=by_weave)
     steps.append(f"docker network rm {DOCKER_GATEWAY_BRIDGE} && {creation}")
+    cost = f"This recreates {DOCKER_GATEWAY_BRIDGE}"
     if ingress:  # only a restart connects the swarm's routing mesh again
         steps += [find_docker_service().restart, "weave relaunch"]
-    return advise_on_vacating(client, bridge, "; ".join(steps))
+        cost += f". {RESTART_COST}"
+    return advise_on_vacating(client, bridge, "; ".join(steps), cost=cost)
 
 
 def _list_ingress(client: Docker, bridge: Facts) -> list[str]:
@@ -146,8 +147,8 @@ def _list_ingress(client: Docker, bridge: Facts) -> list[str]:
     return [entry["Name"] for key, entry in endpoints.items() if key.endswith("-sbox")]
 
 
-def advise_on_vacating(client: Docker, bridge: Facts, change: str) -> str:
-    """Return commands that take all containers off the bridge, run `change`, and bring them back."""
+def advise_on_vacating(client: Docker, bridge: Facts, change: str, *, cost: str) -> Fix:
+    """Take all containers off the bridge, run `change`, and bring them back."""
     endpoints = bridge.get("Containers") or {}
     rows = [row for row in lookup.list_container_rows(client, all=True) if row["Id"] in endpoints]
     inspected = lookup.inspect_rows(client, rows)
@@ -162,7 +163,7 @@ def advise_on_vacating(client: Docker, bridge: Facts, change: str) -> str:
         if row["Driver"] not in _DRIVERS_WITHOUT_GATEWAY and not row["Internal"]
     ]
     change = "; ".join([*disconnects, change, *direct.values()])
-    return advise_on_restart(client, [*map(_name, members)], networks=indirect, change=change)
+    return advise_on_change(client, [*map(_name, members)], change, cost=cost, networks=indirect)
 
 
 def _list_direct_members(
@@ -179,17 +180,14 @@ def _list_direct_members(
 def _describe_creation(bridge: Mapping[str, Any], settings: HostSettings, *, by_weave: bool) -> str:
     """Return the command for a bridge with the same subnets. Docker adds its default options."""
     options = choose_options(settings, by_weave=by_weave)
-    labels = {LABEL: __version__}
+    labels = None
     if find_creator(bridge) is Creator.OPERATOR:
         outdated = {difference.option for difference in list_differences(bridge, settings)}
         options |= {key: value for key, value in read_options(bridge).items() if key not in outdated}
         labels = bridge.get("Labels") or {}
-    arguments = ["docker", "network", "create"]
-    arguments += [flag for flag, key in (("--ipv6", "EnableIPv6"), ("--internal", "Internal")) if bridge[key]]
+    arguments = [flag for flag, key in (("--ipv6", "EnableIPv6"), ("--internal", "Internal")) if bridge[key]]
     for pool in gateway_network.list_pools(bridge, with_ipv6=True):
         # Older engines show an IPv6 gateway with its prefix length.
         values = {**pool, "Gateway": (pool.get("Gateway") or "").partition("/")[0]}
         arguments += (f"{flag}={values[key]}" for key, flag in _POOL_OPTIONS.items() if values.get(key))
-    arguments += (f"--label={key}={value}" for key, value in labels.items())
-    arguments += (f"--opt={key}={value}" for key, value in options.items())
-    return shlex.join([*arguments, DOCKER_GATEWAY_BRIDGE])
+    return format_creation(arguments, options, labels)

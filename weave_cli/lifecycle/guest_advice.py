@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from weave_cli.base.escaping import escape_line
+from weave_cli.base.fixes import Fix, advise, decide
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
 from weave_cli.engine.facts import Facts
 from weave_cli.engine.gateway_settings import is_isolated_by_docker
@@ -15,8 +16,7 @@ from weave_cli.host.firewall.guest_bridges import list_blocked_bridges
 class GuestAdvice(NamedTuple):
     message: str
     why: str
-    fix: str
-    """A line for a shell."""
+    fix: Fix
 
 
 def find_guest_advice(gateway: Facts | None) -> GuestAdvice | None:
@@ -38,6 +38,9 @@ def find_guest_advice(gateway: Facts | None) -> GuestAdvice | None:
     return GuestAdvice(
         f"{effect} the guests on {names} from each other",
         why=f"for {DOCKER_GATEWAY_BRIDGE}, Docker sends the traffic of all bridges through FORWARD",
-        fix="; ".join(bridge.command for bridge in blocked)
-        + "  # unless you want that; also add it to the rules that are loaded at boot",
+        fix=decide(
+            "This lets the guests on each of these bridges reach each other unfiltered",
+            "; ".join(bridge.command for bridge in blocked),
+        )
+        + advise("also add it to the rules that are loaded at boot"),
     )

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.escaping import quote_word
+from weave_cli.base.fixes import Fix, Safe, advise, decide, paste
 from weave_cli.base.settings import Settings, host_root
 from weave_cli.deploy import recovery_job, services
 from weave_cli.deploy.host_config import HostConfig, list_ignored
@@ -16,7 +17,7 @@ from weave_cli.deploy.host_state import DefaultNetwork, NetworkSpec, Pending, de
 from weave_cli.deploy.legacy import find_config, use_stored_name
 from weave_cli.deploy.observation import observe_daemons, read_default_networks
 from weave_cli.engine.client import Docker
-from weave_cli.engine.restart_advice import advise_on_restart
+from weave_cli.engine.restart_advice import advise_on_change
 from weave_cli.lifecycle import record
 
 
@@ -34,7 +35,7 @@ def read_pending(client: Docker, settings: Settings) -> list[Pending]:
             outdated = read_default_networks(client, except_spec=describe_network(config))
             network = find_pending_network(client, config, outdated)
         ignored = [
-            Pending(message, "weave relaunch  # after you have corrected the file")
+            Pending(message, paste(Safe.RELAUNCH) + advise("after you have corrected the file"))
             for message in list_ignored()
         ]
         return [*ignored, *list_pending(state), *filter(None, [network])]
@@ -56,17 +57,19 @@ def find_pending_network(
     return Pending(f"{message}, and Docker cannot change it while containers use it", fix)
 
 
-def _advise_on_network(client: Docker, name: str, network: DefaultNetwork, wanted: NetworkSpec) -> str:
+def _advise_on_network(client: Docker, name: str, network: DefaultNetwork, wanted: NetworkSpec) -> Fix:
     if network.pinned:
-        return (
-            f"# These containers refer to the network by its ID: {', '.join(network.pinned)}. Recreate them"
+        return advise(
+            f"These containers refer to the network by its ID: {', '.join(network.pinned)}. Recreate them"
             f" with --network={quote_word(name)}, which deletes their files. Then run 'weave relaunch'."
         )
     if network.spec.subnet == wanted.subnet:
-        return advise_on_restart(client, network.running, networks=[name], change="weave relaunch")
+        cost = f"This recreates network {name}"
+        return advise_on_change(client, network.running, "weave relaunch", cost=cost, networks=[name])
     members = sorted({*network.running, *network.stopped})
     disconnects = (f"docker network disconnect {quote_word(name)} {member}" for member in members)
-    return f"{'; '.join(disconnects)}; weave relaunch  # then connect them again, with their aliases"
+    cost = f"This disconnects {', '.join(members)}; you must connect them again, with their aliases"
+    return decide(cost, f"{'; '.join(disconnects)}; weave relaunch")
 
 
 def _describe_change(*, has_job: bool) -> str:

@@ -25,13 +25,8 @@ from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import DockerError, HostError, StoreError, WeaveError
 from weave_cli.base.json_values import Json
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
-from weave_cli.deploy.new_gateway import (
-    create_new_gateway,
-    leave_mesh_subnets,
-    list_subnets,
-    overlaps,
-    should_isolate,
-)
+from weave_cli.deploy.gateway_isolator import should_isolate
+from weave_cli.deploy.new_gateway import create_new_gateway, leave_mesh_subnets, list_subnets, overlaps
 from weave_cli.engine import gateway_network
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.client import Docker, read_engine_facts

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 
+from tests.advice import decided
 from tests.lab.checks import assert_refused, until
 from tests.lab.doctor.advice_scene import (
     STRANGER,
@@ -21,7 +22,7 @@ from tests.lab.hosts import LabHost
 from tests.lab.networks.shared import problems
 from weave_cli.base.names import SWARM_DRIVER, TEST_LABEL
 from weave_cli.base.settings import is_older
-from weave_cli.router_api.report.advice import START_OVER
+from weave_cli.router_api.report.decisions import advise_on_starting_over
 
 _SSH = "#!/bin/sh\nexec docker -H unix:///run/docker.sock system dial-stdio\n"
 _NFTABLES = """'
@@ -215,6 +216,6 @@ def recreate_the_gateway_bridge(scene: Scene) -> None:
 
 
 def try_removals(scene: Scene) -> None:
-    assert_refused(scene.host.sh(START_OVER), "would permanently lose their network")
+    assert_refused(scene.host.sh(decided(advise_on_starting_over())), "would permanently lose their network")
     for name in ("weave", "docker_gwbridge"):
         assert_refused(scene.host.sh(f"docker network rm {name}"), "active endpoints")

@@ -64,7 +64,7 @@ def _warn_about_routing(settings: Settings, exposure: ExposureStatus, reporter: 
         router = RouterClient(settings.http_address).read_report()["Router"]
         findings += check_admitted_hosts(exposure, router, read_peers(settings))
     for finding in findings:
-        remedy = f"\nTo fix it: {str(finding.fix).removeprefix('# ')}" if finding.fix else ""
+        remedy = f"\nTo fix it: {finding.fix}" if finding.fix else ""
         reporter.notice(f"WARNING: {finding.message}, so {finding.why}.{remedy}")
 
 

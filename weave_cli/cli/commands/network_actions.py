@@ -26,6 +26,7 @@ from weave_cli.base.names import (
     SHARED_LABEL,
 )
 from weave_cli.base.settings import read_settings
+from weave_cli.cli.commands.discovery_actions import warn_if_network_changed
 from weave_cli.cli.commands.network_hosts import (
     explain_local_state,
     read_hosts,
@@ -161,6 +162,7 @@ def _create(name: str, request: NetworkRequest) -> None:
     # A subnet that the router chooses, or one inside the range, has been compared with the routes already.
     if request.subnet and created.definition.allocated_from:
         _warn_of_overlaps(created)
+    warn_if_network_changed(name)
     default_subnet = call_router(lambda api: api.default_subnet(), settings)
     if parse_subnet(created.definition.subnet).network.overlaps(default_subnet.network):
         # Docker saves the network in the container's settings before it rejects the connection, and then
@@ -180,9 +182,8 @@ def _warn_of_overlaps(network: NetworkEntry) -> None:
         if ipam := read_report(settings).get("IPAM"):
             routes = list_host_routes(read_peers(settings))
             for finding in check_subnets(open_docker(settings), [network], parse_cidr(ipam["Range"]), routes):
-                advice = str(finding.fix).removeprefix("# ")
                 get_output().notice(
-                    f"WARNING: {finding.message}: {finding.why}.\nTo fix it, {advice}.",
+                    f"WARNING: {finding.message}: {finding.why}.\nTo fix it: {finding.fix}",
                     NoticeCode.RANGE_OVERLAP,
                 )
 

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import ExitStatus
+from weave_cli.base.fixes import Fix
 from weave_cli.base.settings import Settings
 from weave_cli.cli.doctor.connectivity.results import TargetResult
 from weave_cli.cli.doctor.connectivity.runner import run_test
@@ -85,7 +86,7 @@ def format_findings(results: Findings, *, fold: bool = False) -> Iterator[str]:
             if finding.why:
                 yield wrap("          why: ", finding.why)
             if finding.fix:
-                yield wrap_fix("          fix: ", str(finding.fix))
+                yield wrap_fix("          fix: ", _to_fix(finding.fix))
         if not fold:
             yield ""
     if fold:
@@ -95,6 +96,10 @@ def format_findings(results: Findings, *, fold: bool = False) -> Iterator[str]:
         f"{count} {verdict.label}{'s' if count > 1 and verdict is not Verdict.OK else ''}"
         for verdict, count in sorted(counts.items(), reverse=True)
     )
+
+
+def _to_fix(fix: Fix | str) -> Fix:
+    return fix if isinstance(fix, Fix) else Fix((fix,), ())
 
 
 def connectivity(*, action: str, hosts: tuple[str, ...] | None) -> int:
@@ -109,7 +114,11 @@ def connectivity(*, action: str, hosts: tuple[str, ...] | None) -> int:
 
 
 def _to_json(result: TargetResult) -> dict[str, Any]:
-    loss = result.loss and {"leg": result.loss.leg, "reason": result.loss.reason, "mend": result.loss.fix}
+    loss = result.loss and {
+        "leg": result.loss.leg,
+        "reason": result.loss.reason,
+        "mend": str(result.loss.fix),
+    }
     return {
         "host": result.host,
         "address": result.address,
@@ -136,7 +145,7 @@ def format_results(results: Sequence[TargetResult]) -> Iterator[str]:
             yield wrap("  not tested: ", result.skipped)
         if result.loss is not None:
             yield wrap(f"  lost at {paint(result.loss.leg, 'strong')}: ", result.loss.reason)
-            yield wrap_fix("  check: ", result.loss.fix)
+            yield wrap_fix("  check: ", _to_fix(result.loss.fix))
         if result.notice:
             yield wrap(f"  {paint('WARNING', 'warn')} ", result.notice)
     failed = sum(result.loss is not None for result in results)

@@ -1,30 +1,30 @@
-"""Commands that start, restart or inspect a daemon without changing its options. No I/O."""
+"""Fixes that start, restart or inspect a daemon without changing its options. No I/O."""
 
 from __future__ import annotations
 
+from weave_cli.base.fixes import Fix, Safe, advise, paste
 from weave_cli.cli.doctor.context import CheckContext
+from weave_cli.deploy.start_advice import FIRST_LAUNCH, can_resume
 from weave_cli.engine.facts import OurContainer
 
 
-def format_start(context: CheckContext, component: str) -> str:
-    """Return the command that starts a daemon on this host.
-
-    A relaunch needs a stored configuration, and a plain launch would replace it.
-    """
+def format_start(context: CheckContext, component: str) -> Fix:
+    """A relaunch needs a stored configuration, and a plain launch would replace it."""
     if context.was_launched or (context.config.daemons and component != "router"):
-        return f"weave relaunch --recreate {component}"
-    if component == "router":
-        return "weave launch --resume" if context.config.daemons else "weave launch"
-    return f"weave launch-{component}"
+        return paste(Safe.RECREATE, component)
+    return advise(FIRST_LAUNCH)
 
 
-def format_restart(daemon: OurContainer | None, default_name: str = "") -> str:
-    if daemon is None:
-        return f"docker restart {default_name}"
-    return f"{'systemctl' if daemon.is_service else 'docker'} restart {daemon.name}"
+def format_resume(context: CheckContext) -> Fix:
+    """Without a stored router, `--resume` would start an unencrypted mesh."""
+    return paste(Safe.RESUME) if can_resume(context.config) else advise(FIRST_LAUNCH)
 
 
-def format_log(daemon: OurContainer | None, default_name: str = "") -> str:
-    if daemon is None:
-        return f"docker logs {default_name}"
-    return f"{'journalctl --no-pager -u' if daemon.is_service else 'docker logs'} {daemon.name}"
+def format_restart(daemon: OurContainer | None, default_name: str = "") -> Fix:
+    command = Safe.RESTART_SERVICE if daemon and daemon.is_service else Safe.RESTART_DAEMON
+    return paste(command, daemon.name if daemon else default_name)
+
+
+def format_log(daemon: OurContainer | None, default_name: str = "") -> Fix:
+    command = Safe.SERVICE_LOG if daemon and daemon.is_service else Safe.CONTAINER_LOG
+    return paste(command, daemon.name if daemon else default_name)

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import platform
-import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import replace
 from itertools import chain
 from typing import Final
 
-from weave_cli.base.docker_service import RESTART_EFFECT
 from weave_cli.base.errors import WeaveError
 from weave_cli.base.escaping import escape_line
+from weave_cli.base.fixes import Safe, advise, paste
 from weave_cli.base.settings import Settings, wants_traceback
 from weave_cli.cli.doctor.checks import (
     access,
@@ -36,12 +34,10 @@ from weave_cli.cli.doctor.checks.plugin import check_plugin
 from weave_cli.cli.doctor.checks.resolvers import check_resolvers
 from weave_cli.cli.doctor.checks.unfiltered_bridges import check_unfiltered_bridges
 from weave_cli.cli.doctor.context import CheckContext, DockerRequiredError, read_context
-from weave_cli.cli.doctor.findings import Finding, Findings, as_comment, failure, note
+from weave_cli.cli.doctor.findings import Finding, Findings, failure, note
 from weave_cli.cli.doctor.firewall_facts import read_firewall
 from weave_cli.cli.output.console import BUG_HINT, describe_bug, print_bug
 from weave_cli.host.kernel_probe import probe_kernel
-
-_RESTARTS_DOCKER: Final = re.compile(r"(?<!docker )\brestart docker\b", re.IGNORECASE)
 
 #: In order of dependency: a problem in one category can cause those in later ones.
 CATEGORIES: Final[Mapping[str, Callable[[CheckContext], Iterable[Finding]]]] = {
@@ -79,7 +75,7 @@ def run_checks(settings: Settings) -> Findings:
 
 def run_check(name: str, context: CheckContext) -> Iterator[Finding]:
     try:
-        yield from map(_add_restart_effect, CATEGORIES[name](context))
+        yield from CATEGORIES[name](context)
     except DockerRequiredError:
         yield note(f"{name}.unchecked", "not checked: needs Docker")
     except (WeaveError, OSError) as error:
@@ -88,7 +84,7 @@ def run_check(name: str, context: CheckContext) -> Iterator[Finding]:
             f"{name}.seen",
             f"cannot check: {error}",
             why="problems in this category may go unnoticed",
-            fix=as_comment(hint or "") or "WEAVE_DEBUG=1 weave doctor",
+            fix=advise(hint or "") or paste(Safe.DEBUG_DOCTOR),
         )
     except Exception as error:  # a bug in one check must not hide the findings of the others
         if wants_traceback():
@@ -97,12 +93,5 @@ def run_check(name: str, context: CheckContext) -> Iterator[Finding]:
             f"{name}.seen",
             f"cannot check: {escape_line(describe_bug(error))}",
             why="problems in this category may go unnoticed",
-            fix=as_comment(BUG_HINT),
+            fix=advise(BUG_HINT),
         )
-
-
-def _add_restart_effect(finding: Finding) -> Finding:
-    """Say what a restart of Docker costs, ahead of each fix that needs one."""
-    if not _RESTARTS_DOCKER.search(str(finding.fix)) or RESTART_EFFECT in finding.message + finding.why:
-        return finding
-    return replace(finding, why="; ".join(filter(None, (finding.why, RESTART_EFFECT))))

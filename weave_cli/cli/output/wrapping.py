@@ -5,11 +5,16 @@ from __future__ import annotations
 import re
 import shutil
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
+
+from weave_cli.base.fixes import RUN, Fix
 
 #: Quoted text stays on one line: a backslash within single quotes would not continue the command.
 _SHELL_WORD: Final = re.compile(r"""(?:'[^']*'|"[^"]*"|\S)+""")
+_SHELL_OPERATOR: Final = re.compile(r"[;&|<>`!]|\S\(")
+#: A fix in a message follows a colon, and its comments follow each other or its command.
+_COMMENT_START: Final = re.compile(r"(?:(?<=:) | {2})# ")
 _COLOR: Final = re.compile(r"\x1b\[[0-9;]*m")
 _MIN_COLUMNS: Final = 20
 
@@ -34,18 +39,33 @@ def wrap(label: str, text: str) -> str:
     return label + newline.join(_fill(text.split(), columns))
 
 
-def wrap_fix(label: str, fix: str) -> str:
-    """Format a label with a shell command next to it, which can still be pasted.
+def wrap_fix(label: str, fix: Fix) -> str:
+    """Format a label with a fix next to it, which can still be pasted.
 
     A trailing comment gets its own lines, because an interactive zsh would pass it on as arguments.
     """
+    command = "; ".join(fix.commands)
+    comments = list(map(str, fix.comments))
     if not sys.stdout.isatty():
-        return label + fix
+        marked = (f"{_choose_marker(comments)} {comment}" for comment in comments)
+        return label + "  ".join(filter(None, (command, *marked)))
     newline, columns = _find_column(label)
-    start = next((word.start() for word in _SHELL_WORD.finditer(fix) if word[0] == "#"), len(fix))
-    command = f" \\{newline}".join(_fill(_SHELL_WORD.findall(fix[:start]), columns - 2))
-    comment = [f"# {line}" for line in wrap_prose(fix[start + 1 :], columns - 2)]
-    return label + newline.join(filter(None, (command, *comment)))
+    command = f" \\{newline}".join(_fill(_SHELL_WORD.findall(command), columns - 2))
+    return label + newline.join(filter(None, (command, *_wrap_comments(comments, columns))))
+
+
+def _wrap_comments(comments: Sequence[str], columns: int) -> Iterator[str]:
+    """Yield lines that each start with a comment marker. A decision's command gets one line of any length."""
+    marker = _choose_marker(comments)
+    for comment in comments:
+        text, run, command = comment.partition(RUN)
+        lines = [*wrap_prose(text + run, columns - len(marker) - 1), command]
+        yield from (f"{marker} {line}" for line in lines if line)
+
+
+def _choose_marker(comments: Sequence[str]) -> str:
+    """An interactive zsh has no comments, so it would run what follows a `;`. It rejects a line with `#)`."""
+    return "#)" if any(map(_SHELL_OPERATOR.search, comments)) else "#"
 
 
 def _find_column(label: str) -> tuple[str, int]:
@@ -59,8 +79,12 @@ def wrap_message(text: str) -> str:
     columns = min(shutil.get_terminal_size().columns, _MESSAGE_WIDTH)
     lines = []
     for line in text.split("\n"):
-        is_kept = len(line) <= columns or line.startswith((" ", "#"))
-        lines += [line] if is_kept else wrap_prose(line, columns)
+        if line.startswith((" ", "#")):
+            lines.append(line)
+            continue
+        prose, *comments = _COMMENT_START.split(line)
+        lines += [prose] if len(prose) <= columns else wrap_prose(prose, columns)
+        lines += _wrap_comments(comments, columns)
     return "\n".join(lines)
 
 

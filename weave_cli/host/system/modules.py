@@ -6,19 +6,20 @@ import os
 import re
 from collections.abc import Sequence
 
+from weave_cli.base.fixes import MODULE_COST, Fix, advise, decide
 from weave_cli.base.names import MODULES_FILE
 from weave_cli.base.settings import is_older
 
 
-def advise_on_modules(modules: Sequence[str]) -> str:
-    """Return a line for a shell that loads the modules, with a comment on loading them at boot."""
-    return f"{_format_loading(modules)}  # {_explain_boot(modules)}"
+def advise_on_modules(modules: Sequence[str], *, when: str = "To go ahead") -> Fix:
+    loading = decide(MODULE_COST, _format_loading(modules), when=when)
+    return loading + advise(_explain_boot(modules))
 
 
 def make_modules_hint(modules: Sequence[str]) -> str:
     """Return the same advice as the hint of an error."""
     return (
-        f"Run: {_format_loading(modules)}\n"
+        f"{MODULE_COST}. To go ahead, run: {_format_loading(modules)}\n"
         "If that fails, install all modules of the running kernel, or reboot if it was upgraded.\n"
         f"Then, {_explain_boot(modules)}."
     )

@@ -13,14 +13,16 @@ from datetime import timedelta
 from typing import Final, NamedTuple
 
 from weave_cli import __version__
-from weave_cli.base.docker_service import RESTART_EFFECT, find_docker_service
+from weave_cli.base.docker_service import advise_on_docker_restart, find_docker_service
 from weave_cli.base.errors import DockerError, HostError
+from weave_cli.base.fixes import NO_FIX, Fix, advise, decide
 from weave_cli.base.interrupts import uninterruptible
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, LABEL, PLUGIN_DRIVERS
 from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import is_older
-from weave_cli.deploy.new_gateway import create_new_gateway, should_isolate
+from weave_cli.deploy.gateway_isolator import should_isolate
+from weave_cli.deploy.new_gateway import create_new_gateway
 from weave_cli.engine import lookup, networks
 from weave_cli.engine.client import Docker, read_engine_facts
 from weave_cli.engine.errors import QueryError
@@ -64,12 +66,11 @@ class Obstacle(NamedTuple):
     """Why the bridge cannot get IPv6 safely now, and what to do about it."""
 
     reason: str
-    fix: str
-    is_command: bool = False
+    fix: Fix
 
 
 #: Its fix encloses the relaunch.
-_IN_USE: Final = Obstacle("containers use it", "", is_command=True)
+_IN_USE: Final = Obstacle("containers use it", NO_FIX)
 
 
 def read_host_settings(client: Docker) -> HostSettings:
@@ -116,39 +117,38 @@ def needs_ipv6(client: Docker) -> bool:
 def list_obstacles(client: Docker) -> Iterator[Obstacle]:
     engine = read_engine_facts(client)
     if has_lost_docker_rules(client.settings.docker_socket):
-        yield Obstacle(
-            f"{DOCKER_RULES_LOST} ({RESTART_EFFECT})", find_docker_service().restart, is_command=True
-        )
+        yield Obstacle(DOCKER_RULES_LOST, advise_on_docker_restart())
     elif not docker_manages_ipv6():
         experimental = ' and "experimental": true' if is_older(engine.version, "27") else ""
-        yield Obstacle(
-            f"Docker does not manage ip6tables ({RESTART_EFFECT})",
-            f'set "ip6tables": true{experimental} in {find_docker_service().config_file}, and restart Docker',
-        )
+        edit = advise(f'Set "ip6tables": true{experimental} in {find_docker_service().config_file}.')
+        yield Obstacle("Docker does not manage ip6tables", edit + advise_on_docker_restart())
     if devices := list_autoconfigured_interfaces():
         settings = shlex.join(f"net/ipv6/conf/{device}/accept_ra=2" for device in devices)
         yield Obstacle(
             f"with IPv6 forwarding, {', '.join(devices)} would ignore router advertisements",
-            f"printf '%s\\n' {settings} >>{_SYSCTL_FILE}; sysctl -p {_SYSCTL_FILE}",
-            is_command=True,
+            decide(
+                "With this setting, they accept advertisements even while the host forwards",
+                f"printf '%s\\n' {settings} >>{_SYSCTL_FILE}; sysctl -p {_SYSCTL_FILE}",
+            ),
         )
     if engine.is_in_swarm:
-        yield Obstacle("the swarm uses it", "leave the swarm until the next step is done")
+        yield Obstacle("the swarm uses it", advise("Leave the swarm until the next step is done."))
     elif (inspect_gateway(client) or {}).get("Containers"):
         yield _IN_USE
     if (bridge := inspect_gateway(client)) and (stopped := networks.list_stopped(client, bridge)):
         yield Obstacle(
-            "stopped containers could not start on a new one", f"disconnect {', '.join(stopped)} from it"
+            "stopped containers could not start on a new one",
+            advise(f"Disconnect {', '.join(stopped)} from it."),
         )
 
 
-def describe_fix(client: Docker, obstacles: list[Obstacle]) -> str:
-    """Return a line for a shell, which is a comment if any step is manual."""
-    relaunch = "weave relaunch"
+def describe_fix(client: Docker, obstacles: list[Obstacle]) -> Fix:
+    """Return the steps that remove the obstacles, and then the relaunch that adds IPv6."""
+    cost = f"A relaunch then recreates {DOCKER_GATEWAY_BRIDGE}, and Docker turns on IPv6 forwarding"
+    relaunch = decide(cost, "weave relaunch")
     if _IN_USE in obstacles and (bridge := inspect_gateway(client)):
-        relaunch = advise_on_vacating(client, bridge, relaunch)
-    steps = "; ".join(filter(None, [*(obstacle.fix for obstacle in obstacles), relaunch]))
-    return steps if all(obstacle.is_command for obstacle in obstacles) else f"# {steps}"
+        relaunch = advise_on_vacating(client, bridge, "weave relaunch", cost=cost)
+    return sum((obstacle.fix for obstacle in obstacles), NO_FIX) + relaunch
 
 
 def ensure_gateway_ipv6(client: Docker, reporter: Reporter) -> None:
@@ -160,7 +160,7 @@ def ensure_gateway_ipv6(client: Docker, reporter: Reporter) -> None:
         try:
             _add_ipv6(client)
         except DockerError as error:
-            obstacles = [Obstacle(error.message, "fix that error")]
+            obstacles = [Obstacle(error.message, advise("Fix that error."))]
         else:
             reporter.notice(
                 f"Created {DOCKER_GATEWAY_BRIDGE} with IPv6. Docker turns on IPv6 forwarding for it."

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple, NotRequired, TypedDict
 
+from weave_cli.base.fixes import Fix, Safe, advise, paste
 from weave_cli.net.ipv6 import MIN_IPV6_MTU
+from weave_cli.router_api.report.decisions import ADJUST_BY_PROXY
 
 #: Restarting containers one by one does not help, because new ones get the MTU of those that run.
-ADJUST_CONTAINERS: Final = "weave launch-proxy  # it adjusts them; or stop all of them for ten seconds"
+ADJUST_CONTAINERS: Final = ADJUST_BY_PROXY + advise("Or stop all of them for ten seconds.")
 
 
 class PeerMtu(TypedDict):
@@ -45,7 +47,7 @@ class MtuProblem(NamedTuple):
     """Running containers that are too large for the mesh."""
 
     message: str
-    fix: str
+    fix: Fix
 
 
 def is_at_minimum(mtu: MtuReport | None) -> bool:
@@ -60,8 +62,10 @@ def find_larger_containers(mtu: MtuReport | None) -> MtuProblem | None:
     if mtu["Kept"] > mtu["Wanted"]:
         message = f"containers on this host keep an MTU of {mtu['Kept']}, but the mesh needs {mtu['Wanted']}"
         is_uniform = mtu["Kept"] <= mtu["Value"]
-        return MtuProblem(message, ADJUST_CONTAINERS if is_uniform else "weave doctor  # it names them")
+        return MtuProblem(
+            message, ADJUST_CONTAINERS if is_uniform else paste(Safe.DOCTOR) + advise("it names them")
+        )
     if hosts := ", ".join(mtu["KeptBy"]):
         message = f"containers on {hosts} keep a larger MTU than the {mtu['Wanted']} that the mesh needs"
-        return MtuProblem(message, f"# on {hosts}: weave doctor")
+        return MtuProblem(message, advise(f"on {hosts}: weave doctor"))
     return None

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final, TypedDict
 
 from weave_cli.base.escaping import escape_line
+from weave_cli.base.fixes import NO_FIX, Fix, Safe, decide, paste
 from weave_cli.router_api.network_copies import CopyState
 
 #: The router cannot tell how to restart a container safely. Doctor on its host asks Docker.
@@ -88,18 +89,22 @@ def describe_problem(problem: NetworkProblem) -> str:
 
 def describe_with_fix(problem: NetworkProblem) -> str:
     command = format_update(problem)
-    if choice := describe_choice(problem, command):
-        return f"{describe_problem(problem)}. {choice}"
-    fix = f". On {problem['NickName']}, run: {command}" if command else ""
-    return describe_problem(problem) + fix
+    cost = f". {describe_cost(problem)}" if command and _is_choice(problem) else ""
+    fix = f". On {escape_line(problem['NickName'])}, run: {command}" if command else ""
+    return describe_problem(problem) + cost + fix
 
 
 def format_fix(problem: NetworkProblem) -> str:
     """The line to paste on the affected host; empty if there is none."""
+    return str(advise_on_problem(problem))
+
+
+def advise_on_problem(problem: NetworkProblem) -> Fix:
+    """The fix for the affected host, as far as it can be given without asking Docker there."""
     command = format_update(problem)
-    if choice := describe_choice(problem, command):
-        return f"# {choice}"
-    return command
+    if command == ASK_DOCTOR and not _is_choice(problem):
+        return paste(Safe.DOCTOR)
+    return decide(describe_cost(problem), command, when=f"On {problem['NickName']}") if command else NO_FIX
 
 
 def format_update(problem: NetworkProblem) -> str:
@@ -121,19 +126,25 @@ def format_change(problem: NetworkProblem) -> str:
     return ""
 
 
-def describe_choice(problem: NetworkProblem, command: str) -> str:
-    """The advice if the command opens containers to other hosts, and so may be unwanted; otherwise empty."""
-    host = escape_line(problem["NickName"])  # a line break would end the comment
+def describe_cost(problem: NetworkProblem) -> str:
+    """What it costs to update the host's copy, after a gentler remedy if there is one."""
+    network = problem["Network"]
     match problem["State"]:
         case CopyState.NAME_TAKEN:
             return (
                 "To keep both, create the shared network under another name. Replacing the local one deletes"
-                f" its settings, and lets other hosts reach its containers. For that, run on {host}:"
-                f" {command}"
+                " its settings, and lets other hosts reach its containers"
             )
         case CopyState.WAITING:
             return (
                 "If you did not intend this network or change, undo it. Accepting it lets other hosts reach"
-                f" every container that joins {problem['Network']}. For that, run on {host}: {command}"
+                f" every container that joins {network}"
             )
-    return ""
+        case CopyState.ORPHANED:
+            return f"This stops the containers on network {network}, which then cannot start again"
+    return f"This replaces the host's copy of network {network}"
+
+
+def _is_choice(problem: NetworkProblem) -> bool:
+    """Whether the update opens containers to other hosts, and so may be unwanted."""
+    return problem["State"] in (CopyState.NAME_TAKEN, CopyState.WAITING)

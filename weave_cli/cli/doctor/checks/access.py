@@ -9,11 +9,12 @@ from typing import TypeGuard
 
 from weave_cli.base.control_socket import TcpChanges, control_socket
 from weave_cli.base.errors import UsageError
+from weave_cli.base.fixes import advise, decide
 from weave_cli.base.host_port import host_of, parse_host_port
 from weave_cli.base.plurals import format_count
 from weave_cli.cli.doctor.checks.devices import read_missing_filters
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Finding, as_comment, note, ok, warning
+from weave_cli.cli.doctor.findings import Finding, note, ok, warning
 from weave_cli.cli.framework.arguments import list_option_values
 from weave_cli.deploy import flags
 from weave_cli.engine.facts import OurContainer
@@ -36,9 +37,10 @@ def check_access(context: CheckContext) -> Iterator[Finding]:
             "access.open-mesh",
             f"the mesh is open to any machine that can reach port {context.report['Router']['Port']}",
             why="without encryption, such a machine can join and reach the containers",
-            fix=as_comment(
-                "unless you trust those machines, run 'weave relaunch --encrypt' and 'weave invite' on one"
-                " host, and 'weave relaunch --join TOKEN' on the others"
+            fix=decide(
+                "Encryption cuts off each other host until it runs 'weave relaunch --join TOKEN'",
+                "weave relaunch --encrypt && weave invite",
+                when="On one host",
             ),
         )
     if context.report and (listed := context.report.get("OnlyNetworks")):
@@ -59,7 +61,7 @@ def _check_only_networks(context: CheckContext, listed: Sequence[str]) -> Iterat
             "access.listed-network",
             f"--only-networks lists {name}, but the mesh has no such network",
             why="this host will accept the first definition that any host gives it",
-            fix=as_comment(f"run 'weave network create {name}', or correct the list with 'weave relaunch'"),
+            fix=advise(f"run 'weave network create {name}', or correct the list with 'weave relaunch'"),
         )
 
 
@@ -76,7 +78,7 @@ def explain_refusal(client: RefusedProgram, process: str, socket: str) -> Findin
         f"the router refused {format_count(client['Count'], 'change')} by {name}{user};"
         f" the last was {client['Request']}",
         why="those changes are missing, and most such programs do not report the error",
-        fix=as_comment(advise_on_refused_change(client["User"], socket)),
+        fix=advise(advise_on_refused_change(client["User"], socket)),
     )
 
 
@@ -97,7 +99,8 @@ def _check_proxy(command: Sequence[str], stored_listeners: Sequence[str]) -> Fin
         code,
         f"the proxy accepts any client that can reach {' or '.join(map(str, exposed))}",
         why="access to Docker gives root access to this host",
-        fix=f"weave relaunch {options}  # or require client certificates with --tlsverify",
+        fix=advise("Require client certificates with --tlsverify, or listen only locally.")
+        + decide("That cuts off the proxy's clients on other hosts", f"weave relaunch {options}"),
     )
 
 
@@ -109,14 +112,15 @@ def _check_api(command: Sequence[str]) -> Finding:
             code,
             f"any client that can reach {address} can change the router",
             why="it can expose this host and connect it to other hosts",
-            fix="weave relaunch --unset WEAVE_HTTP_CHANGES",
+            fix=decide("Such clients can then only read", "weave relaunch --unset WEAVE_HTTP_CHANGES"),
         )
     host, port = parse_host_port(address)
     if not is_loopback(host):
+        cost = "This cuts off its clients on other hosts; monitoring can use WEAVE_STATUS_ADDR instead"
         return warning(
             code,
             f"the router's HTTP API listens on {address}",
             why="other hosts can read the names and addresses of all containers",
-            fix=f"WEAVE_HTTP_ADDR=127.0.0.1:{port} weave relaunch  # for monitoring, use WEAVE_STATUS_ADDR",
+            fix=decide(cost, f"WEAVE_HTTP_ADDR=127.0.0.1:{port} weave relaunch"),
         )
     return ok(code, f"the router's HTTP API is local only ({address})")

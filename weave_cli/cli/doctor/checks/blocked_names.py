@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
+from weave_cli.base.fixes import advise
 from weave_cli.cli.doctor.findings import Finding, warning
 from weave_cli.net.addresses import format_address
 from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord
@@ -54,10 +55,10 @@ def _explain(
     )
     networks = {endpoint.network_id for endpoint in other.endpoints} - {blocked.network_id}
     if wanted.network_id in networks:
-        fix = (
-            f"# connect {client.name} to {wanted.network_name} with 'gw_priority: 1' (Docker 28 or later),"
+        fix = advise(
+            f"connect {client.name} to {wanted.network_name} with 'gw_priority: 1' (Docker 28 or later),"
             f" or recreate the networks so that only {blocked.network_name} is --internal"
         )
     else:
-        fix = f"# rename {name} of {other.name}: it hides a container on network {wanted.network_name}"
+        fix = advise(f"rename {name} of {other.name}: it hides a container on network {wanted.network_name}")
     return warning("containers.blocked-name", seen, why=_WHY, fix=fix)

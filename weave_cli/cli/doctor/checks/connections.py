@@ -8,6 +8,7 @@ from typing import Final
 from weave_cli.attach.smaller_mtus import find_smaller_mtus
 from weave_cli.base.durations import describe_duration
 from weave_cli.base.escaping import quote_argument
+from weave_cli.base.fixes import Safe, advise, decide, paste
 from weave_cli.base.host_port import host_of
 from weave_cli.cli.doctor.checks.moved_hosts import check_moved_hosts
 from weave_cli.cli.doctor.checks.mtu import check_agreement, explain_smaller
@@ -75,9 +76,7 @@ def check_connections(
         yield note(
             "connections.any",
             "this host has no connections and no peers to connect to",
-            fix="weave invite  # to add a host"
-            if router["Encryption"]
-            else "# to add a host: weave connect HOST",
+            fix=advise(f"to add a host, run 'weave {'invite' if router['Encryption'] else 'connect HOST'}'"),
         )
     silent = {peer["Name"] for peer in router.get("SilentPeers", ())}
     for connection in connections:
@@ -121,13 +120,13 @@ def _check_old_password(router: Router) -> Iterator[Finding]:
         yield note(
             "connections.password",
             f"{', '.join(user['NickName'] for user in users)}: connected with the old password",
-            fix="# on those hosts: weave relaunch --password-file NEW --password-file OLD",
+            fix=advise("on those hosts: weave relaunch --password-file NEW --password-file OLD"),
         )
     elif users is not None:
         yield note(
             "connections.password",
             "the old password is accepted, but no connected host uses it any more",
-            fix="# when all hosts have the new one: weave relaunch --password-file NEW",
+            fix=decide("This locks out hosts that lack the new one", "weave relaunch --password-file NEW"),
         )
 
 
@@ -203,9 +202,9 @@ def _explain_departure(address: str, router: Router) -> Finding:
     return note(
         "connections.left",
         f"{address} has left the mesh, and stays a target in case it is launched again",
-        fix=f"weave forget {quote_argument(address)}"
+        fix=decide("This host then no longer dials it", f"weave forget {quote_argument(address)}")
         if is_target
-        else "weave status targets  # then run 'weave forget' with its name",
+        else paste(Safe.STATUS, "targets") + advise("then run 'weave forget' with its name"),
     )
 
 
@@ -223,7 +222,7 @@ def _explain_target(connection: LocalConnection, router: Router, listed: Sequenc
         "connections.state",
         message,
         why="that host is not connected",
-        fix="docker logs weave || journalctl -u weave-router  # on both hosts",
+        fix=paste(Safe.ROUTER_LOG) + advise("on both hosts"),
     )
 
 

@@ -14,10 +14,18 @@ from weave_cli.attach.address_fixes import (
     format_container_restart,
 )
 from weave_cli.attach.address_use import list_unrecorded, list_used, sort_owners_first
-from weave_cli.base.docker_service import find_docker_service
+from weave_cli.base.docker_service import advise_on_docker_restart, find_docker_service
 from weave_cli.base.escaping import quote_word
+from weave_cli.base.fixes import Safe, advise, decide, paste
 from weave_cli.base.host_text import read_host_text
-from weave_cli.base.names import GUEST_LINK, PLUGIN_DRIVERS, WAIT_PROGRAM, WAIT_TIMEOUT_S, host_link
+from weave_cli.base.names import (
+    GUEST_LINK,
+    PLUGIN_DRIVERS,
+    PROXY_CONTAINER,
+    WAIT_PROGRAM,
+    WAIT_TIMEOUT_S,
+    host_link,
+)
 from weave_cli.base.plurals import format_count
 from weave_cli.cli.doctor.checks.docker_answers import check_docker_answers
 from weave_cli.cli.doctor.checks.duplicates import check_docker_ipam, check_duplicates
@@ -33,19 +41,21 @@ from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import RunningContainer, read_endpoints
 from weave_cli.engine.lookup import inspect_network
 from weave_cli.engine.network_references import is_created_on
-from weave_cli.engine.restart_advice import advise_on_restart
+from weave_cli.engine.restart_advice import advise_on_change, advise_on_restart
 from weave_cli.host.devices.guest_mtu import LargerMtu, find_larger_mtus, has_ipv6_address
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.host.netlink.netns import read_interfaces
 from weave_cli.net.addresses import Cidr, format_address, parse_cidr
 from weave_cli.net.ipv6 import MIN_IPV6_MTU
 from weave_cli.router_api.report.address_use import UnrecordedAddress, UsedAddress, find_shared
+from weave_cli.router_api.report.decisions import ADJUST_BY_PROXY, advise_on_fixed_mtu
 from weave_cli.router_api.report.ipam import Ipam
 from weave_cli.router_api.report.networks import NetworkProblem
 from weave_cli.router_api.sync import RouterClient
 
 #: Name prefix of the host ends of weave's veth pairs.
 _VETH_PREFIX: Final = "vethw"
+_START_PROXY: Final = paste(Safe.RECREATE, "proxy")
 
 
 def check_containers(context: CheckContext) -> Iterator[Finding]:
@@ -88,22 +98,18 @@ def check_mtus(client: Docker, containers: Sequence[RunningContainer]) -> Iterat
 
 def _explain_mtu(client: Docker, container: str | None, larger: LargerMtu) -> Finding:
     if larger.bridge_mtu < MIN_IPV6_MTU and has_ipv6_address(larger):
-        fix = f"WEAVE_MTU={MIN_IPV6_MTU} weave relaunch  # on all hosts; with less, it cannot start again"
+        fix = advise("With a lower MTU, it cannot start again.") + advise_on_fixed_mtu(MIN_IPV6_MTU)
     elif container is None and larger.port.startswith(_VETH_PREFIX):
-        fix = f"# in that container: ip link set {quote_word(larger.interface)} mtu {larger.bridge_mtu}"
-    elif larger.interface == GUEST_LINK:
+        fix = advise(f"in that container: ip link set {quote_word(larger.interface)} mtu {larger.bridge_mtu}")
+    elif container and larger.interface == GUEST_LINK:
         # A restart would remove the interface that `weave attach` added.
-        fix = (
-            f"nsenter -t $(docker inspect -f '{{{{.State.Pid}}}}' {container}) -n"
-            f" ip link set {larger.interface} mtu {larger.bridge_mtu}"
-            f" && ip link set {larger.port} mtu {larger.bridge_mtu}"
-        )
+        fix = paste(Safe.SET_PORT_MTU, container, larger.interface, larger.port, str(larger.bridge_mtu))
     elif container and larger.port.startswith(_VETH_PREFIX):
         fix = advise_on_restart(client, [container])
     else:
-        fix = (
-            "weave relaunch --recreate proxy  # the proxy lowers it. Or, for Docker's own network, add"
-            f' "mtu": {larger.bridge_mtu} to {find_docker_service().config_file} and restart Docker'
+        setting = f'"mtu": {larger.bridge_mtu} in {find_docker_service().config_file}'
+        fix = ADJUST_BY_PROXY + advise_on_docker_restart(
+            when=f"For Docker's own network, after setting {setting}"
         )
     name = container or f"on port {larger.port}"
     return warning(
@@ -129,7 +135,10 @@ def check_interfaces(containers: Sequence[RunningContainer]) -> Iterable[Finding
                     f"container {container.name} is attached twice: {attached} by attach or the proxy,"
                     f" {plugged} by the plugin",
                     why="replies may leave through the wrong interface and be dropped",
-                    fix=f"weave detach {attached} {container.name}  # use the proxy or the plugin, not both",
+                    fix=decide(
+                        f"This ends its connections on {attached}",
+                        f"weave detach {attached} {container.name}",
+                    ),
                 )
                 for attached in weave_links.pop(GUEST_LINK, ())
                 for plugged in chain(*weave_links.values())
@@ -245,14 +254,15 @@ def check_overlaps(
     for kept, surplus in combinations(names, 2):
         if subnets[kept].network.overlaps(subnets[surplus].network):
             disconnect = f"docker network disconnect {surplus} {container}"
+            cost = f"This takes {container} off network {surplus} for good"
             yield warning(
                 "containers.overlap",
                 f"container {container} is configured for networks {kept} ({subnets[kept]}) and {surplus}"
                 f" ({subnets[surplus]}), whose subnets overlap",
                 why="Docker will fail to start it again: 'conflicts with existing route'",
-                fix=advise_on_restart(client, [container], change=disconnect)
+                fix=advise_on_change(client, [container], disconnect, cost=cost, networks=())
                 if is_running
-                else f"{disconnect}; docker start {container}",
+                else decide(cost, f"{disconnect}; docker start {container}"),
             )
 
 
@@ -268,14 +278,14 @@ def check_proxied(names: Sequence[str], waiting: Sequence[str], *, proxy_is_read
             f"the programs of these containers have not started yet: {', '.join(waiting)}",
             why="they were created through the proxy and are waiting for the network; after"
             f" {minutes} minutes they start without it",
-            fix="docker logs weaveproxy" if proxy_is_ready else "weave relaunch --recreate proxy",
+            fix=paste(Safe.CONTAINER_LOG, PROXY_CONTAINER) if proxy_is_ready else _START_PROXY,
         )
     elif names and not proxy_is_ready:
         yield warning(
             "containers.proxy",
             f"the proxy is not running, but these containers were created through it: {', '.join(names)}",
             why=f"they start {minutes} minutes late and without the network",
-            fix="weave relaunch --recreate proxy  # or recreate them without the proxy",
+            fix=_START_PROXY + advise("or recreate them without the proxy"),
         )
 
 

@@ -4,18 +4,23 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterator, Sequence
 
+from weave_cli.base.fixes import Safe, advise, decide, paste
 from weave_cli.base.plurals import format_count
 from weave_cli.cli.doctor.checks.reserves import check_reserves
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.daemon_commands import format_log, format_restart, format_start
-from weave_cli.cli.doctor.findings import Finding, as_comment, failure, note, ok, warning
+from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
 from weave_cli.deploy.host_state import Pending
 from weave_cli.deploy.launch_options import COMPONENTS, container_name
 from weave_cli.deploy.plugin_sockets import is_plugin_listening, is_swarm_plugin_listening
 from weave_cli.deploy.proxy_beacon import find_proxy
 from weave_cli.engine.facts import OurContainer
 from weave_cli.engine.managed_spec import ManagedPlugin
-from weave_cli.router_api.report.advice import START_OVER
+from weave_cli.router_api.report.decisions import (
+    advise_on_lost_host,
+    advise_on_rejoin,
+    advise_on_starting_over,
+)
 from weave_cli.router_api.report.host_states import list_hosts
 from weave_cli.router_api.report.ipam import (
     Ipam,
@@ -38,7 +43,7 @@ def check_daemons(context: CheckContext) -> Iterator[Finding]:
             "daemons.config",
             error.message,
             why="the daemons cannot be launched again with their options",
-            fix=as_comment(error.hint or "restore it from a backup"),
+            fix=advise(error.hint or "restore it from a backup"),
         )
     for item in context.pending:
         if item.missing is None:
@@ -58,7 +63,7 @@ def check_daemons(context: CheckContext) -> Iterator[Finding]:
                 f"daemons.{component}",
                 missing[component].message,
                 why="containers that need it do not start",
-                fix=f"{missing[component].fix}  # or, if you do not need it: weave stop-{component}",
+                fix=missing[component].fix + advise(f"or, if you do not need it: weave stop-{component}"),
             )
         elif is_wanted and context.client is None:
             yield note(f"daemons.{component}", f"the {component} was not checked: needs Docker")
@@ -100,7 +105,7 @@ def _check_daemon(
             code,
             f"the name {name} is taken by a container that weave did not create",
             why=f"{daemon} cannot be launched",
-            fix=f"docker rename {name} {name}-old",
+            fix=decide("What refers to it by name loses it", f"docker rename {name} {name}-old"),
         )
         return
     supervisor, kind = ("systemd", "service") if container.is_service else ("Docker", "container")
@@ -111,9 +116,9 @@ def _check_daemon(
             code,
             f"{kind} {name} is {container.status}",
             why="no new addresses, names or connections are available until it runs",
-            fix=f"docker unpause {name}"
+            fix=paste(Safe.UNPAUSE_DAEMON, name)
             if container.status == "paused"
-            else f"{log}; {restart if container.is_service else format_start(context, component)}",
+            else log + (restart if container.is_service else format_start(context, component)),
         )
     elif not is_ready:
         cause = ": it hangs, or is overloaded" if component == "router" and context.router_hangs else ""
@@ -121,7 +126,7 @@ def _check_daemon(
             code,
             f"{kind} {name} is running, but {daemon} does not respond{cause}",
             why="weave commands and docker run will wait for it",
-            fix=f"{log}; {restart}",
+            fix=log + restart,
         )
     else:
         yield ok(code, f"{daemon} is running")
@@ -130,7 +135,7 @@ def _check_daemon(
             f"{code}-restarts",
             f"{supervisor} has restarted {kind} {name} {format_count(container.restart_count, 'time')}",
             why="it crashed; see its log",
-            fix=f"{log}  # once the cause is fixed, reset the count: {restart}",
+            fix=log + advise(f"once the cause is fixed, reset the count: {restart}"),
         )
 
 
@@ -138,25 +143,26 @@ def check_managed(plugin: ManagedPlugin, *, is_ready: bool) -> Iterator[Finding]
     code = "daemons.swarm-plugin"
     name = plugin.name.removesuffix(":latest")
     if plugin.version is None:
+        replace = f"docker plugin rm -f {name} && weave launch-plugin --managed"
         yield warning(
             code,
             f"Docker has a plugin {name} that weave did not install",
             why="swarm networks with this driver are not managed by weave",
-            fix=f"# if it is unused: docker plugin rm -f {name} && weave launch-plugin --managed",
+            fix=decide("Removing it breaks the networks that use it", replace, when="If it is unused"),
         )
     elif not plugin.is_enabled:
         yield failure(
             code,
             f"Docker's plugin {name} is disabled",
             why="containers on its swarm networks do not start on this host",
-            fix=f"docker plugin enable {name}",
+            fix=paste(Safe.ENABLE_PLUGIN, name),
         )
     elif not is_ready:
         yield failure(
             code,
             f"Docker's plugin {name} is enabled but does not respond",
             why="each Docker call to it takes 15 s or more",
-            fix=f"docker plugin disable -f {name}; docker plugin enable {name}",
+            fix=paste(Safe.RESTART_PLUGIN, name),
         )
     else:
         yield ok(code, f"the swarm plugin ({name}) is running")
@@ -172,13 +178,13 @@ def check_allocator(
     state = find_ring_state(ipam)
     code = "daemons.addresses"
     # While other hosts are away, `weave revoke` alone does not free a member's addresses.
-    remove = "weave rmpeer HOST && weave revoke HOST" if members else "weave rmpeer HOST"
+    remove = advise_on_lost_host("weave rmpeer HOST && weave revoke HOST" if members else "weave rmpeer HOST")
     if "Refusal" in ipam and ipam.get("HasLapsed"):
         yield failure(
             code,
             f"no addresses are allocated: {ipam['Refusal']}",
             why="they could be duplicates",
-            fix=f"# reconnect these hosts, or for each that is permanently gone: {remove}",
+            fix=advise("Reconnect these hosts.") + remove,
         )
         return
     if "Refusal" in ipam:
@@ -187,14 +193,14 @@ def check_allocator(
             code,
             f"no addresses are allocated: {ipam['Refusal']}",
             why="they belong to other hosts and would be duplicates",
-            fix="weave rejoin",
+            fix=advise_on_rejoin(),
         )
         return
     if "Pause" in ipam:
         # This host's view of the owners may be outdated, so do not suggest 'weave rmpeer'.
-        fix = "# wait a minute, or add another host with 'weave connect'"
+        fix = advise("wait a minute, or add another host with 'weave connect'")
         if ipam["Pause"] == PauseCode.INTERRUPTED_MERGE:  # only the host that led the merge knows its outcome
-            fix = f"weave status ipam  # start the unreachable host, or if it is gone: {remove}"
+            fix = paste(Safe.STATUS, "ipam") + advise("Start the unreachable host.") + remove
         yield warning(
             code,
             f"addresses cannot be allocated yet: {describe_pause(ipam['Pause'])}",
@@ -209,8 +215,8 @@ def check_allocator(
             code,
             f"addresses cannot be allocated yet: {state if state is RingState.PRIMING else election}",
             why="docker run --net=weave and weave attach wait until the hosts have divided the range",
-            fix="# start the other hosts, or add one with 'weave connect'. Only if there are no others:"
-            f" {START_OVER} --ipalloc-init consensus=1",
+            fix=advise("Start the other hosts, or add one with 'weave connect'.")
+            + advise_on_starting_over(" --ipalloc-init consensus=1", when="Only if there are no others"),
         )
     elif state is not RingState.UNREACHABLE:  # otherwise the findings below name the owners
         # The range is divided only when the first address is requested.
@@ -218,12 +224,11 @@ def check_allocator(
         yield ok(code, f"address allocation: {labels.get(state, state)}")
     owners = list_owners(ipam, "")
     for owner in (owner for owner in owners if not owner.is_reachable):
-        removal = format_removal(owner, owners, members)
-        fix = f"# start it again, or if it is permanently gone, on one host only: {removal}"
+        fix = advise("Start it again.") + advise_on_lost_host(format_removal(owner, owners, members))
         if owner.name in may_run:
-            fix = "# fix the refused connection: its containers may still use these addresses"
+            fix = advise("see the refused connection: if it is the same host, it may still use them")
         elif lease := find_lease(ipam, owner.name):
-            fix = f"# wait: {describe_removal(lease)}"
+            fix = advise(f"wait: {describe_removal(lease)}")
         yield warning(
             "daemons.unreachable-owner",
             f"{owner.nickname or owner.name} owns addresses but is unreachable",
@@ -241,7 +246,7 @@ def check_storage(storage: Storage | None) -> Finding:
     if storage is None:
         return ok(code, "the router and plugin can save their state")
     message = describe_storage(storage)
-    fix = f"df -h; docker system df  # then free some space on {storage['Disk']}"
+    fix = paste(Safe.DISK_USAGE) + advise(f"then free some space on {storage['Disk']}")
     if storage["Error"]:
         return failure(
             code,
@@ -259,8 +264,8 @@ def _check_listen_address(report: Report) -> Iterator[Finding]:
             "daemons.host-address",
             message,
             why="it connects to other hosts as soon as the address appears, and not before",
-            fix="# start the VPN or interface that has it. If the address has changed:"
-            " weave relaunch --host ADDRESS",
+            fix=advise("Start the VPN or interface that has it.")
+            + decide("Other hosts must then dial the new address", "weave relaunch --host ADDRESS"),
         )
 
 
@@ -278,5 +283,5 @@ def check_tasks(context: CheckContext) -> Iterator[Finding]:
             "daemons.task",
             f"the {daemon}'s task '{entry['Task']}' keeps failing: {entry['Error']}",
             why="its work is not done, although it is restarted every few seconds",
-            fix=f"{log}  # shows the traceback; this warning ends a minute after the last failure",
+            fix=log + advise("shows the traceback; this warning ends a minute after the last failure"),
         )

@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Sequence
+from typing import Final
 
+from weave_cli.base.fixes import Safe, advise, decide, paste
 from weave_cli.cli.dns_default.changes import list_replaced
 from weave_cli.cli.dns_default.files import Record
 from weave_cli.cli.dns_default.side_effects import advise_own_server, describe_delay
 from weave_cli.cli.dns_default.state import DockerDns
 from weave_cli.cli.doctor.findings import Finding, note, warning
 from weave_cli.host.system.replaced_servers import select_usable
+
+_ENABLE: Final = "weave dns-default enable"
+_ENABLE_COST: Final = "This changes the name servers of all containers that use Docker's default"
 
 
 def check_upstream(
@@ -21,16 +26,14 @@ def check_upstream(
     listed = ", ".join(replaced)
     why = "containers bypass any filter there, and miss the names that only those servers know"
     if list(upstream) == replaced:
-        set_upstream = (
-            f'set "dns" in {state.file} to the right servers, without {address},'
-            " and run: weave dns-default enable"
-        )
+        when = f'Once "dns" in {state.file} lists the right servers, without {address}'
+        set_upstream = decide(_ENABLE_COST, _ENABLE, when=when)
         if not any(map(responds, replaced)):
             yield note(
                 "dns.upstream",
                 f"weaveDNS forwards other names to {listed}, but this host gets no response from there",
                 why="lookups in containers are slow or fail; a host cannot reach its own macvlan containers",
-                fix=f"# Start it. Or {set_upstream}",
+                fix=advise("Start it, or replace it.") + set_upstream,
             )
         elif deleted := _list_deleted(replaced, state.record, state.configured):
             yield note(
@@ -38,21 +41,21 @@ def check_upstream(
                 f"weaveDNS still forwards other names to {', '.join(deleted)},"
                 f" which {state.file} no longer lists",
                 why="deleting a server there changes only the fallback servers",
-                fix=f"# To stop that, {set_upstream}",
+                fix=set_upstream,
             )
     elif list(state.record.upstream) != replaced:
         yield note(
             "dns.upstream",
             f"weaveDNS has replaced {listed} as Docker's name server, but does not forward there",
             why=why,
-            fix="weave dns-default enable",
+            fix=decide(_ENABLE_COST, _ENABLE),
         )
     else:
         yield warning(
             "dns.upstream",
             f"the router has not learned that it must forward other names to {listed}",
             why=why,
-            fix="# Start the plugin if it is stopped, and upgrade the daemons with: weave relaunch",
+            fix=paste(Safe.RELAUNCH) + advise("this starts the plugin, and upgrades the daemons"),
         )
 
 
@@ -73,7 +76,7 @@ def check_cut_off(names: Sequence[str], fallbacks: Sequence[str]) -> Iterator[Fi
             "dns.lan",
             f"containers on a macvlan or ipvlan network cannot reach weaveDNS: {', '.join(names)}",
             why=f"it is Docker's default name server, so {describe_delay(fallbacks)}",
-            fix=f"# {advise_own_server(fallbacks)}",
+            fix=advise(advise_own_server(fallbacks)),
         )
 
 
@@ -84,5 +87,5 @@ def check_outdated_upstream(upstream: Sequence[str], listed: Collection[str]) ->
             "dns.upstream",
             f"weaveDNS forwards other names to {', '.join(outdated)}, which this host no longer lists",
             why="the router learns of changes from the plugin, which is not running",
-            fix="# Start the plugin.",
+            fix=advise("Start the plugin."),
         )

@@ -8,6 +8,8 @@ from contextlib import suppress
 from typing import Final
 
 from weave_cli.base.errors import DockerError
+from weave_cli.base.escaping import quote_word
+from weave_cli.base.fixes import Fix, Safe, advise, decide, paste
 from weave_cli.base.names import BRIDGE, HOST_LINK_PREFIX, host_link
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, warning
@@ -20,7 +22,7 @@ from weave_cli.net.network_limit import NetworkLimit
 
 #: How long the router may take to set the flags of a port that Docker has just created.
 _FLAGS_DELAY_S: Final = 1.0
-_RELAUNCH: Final = "weave relaunch --recreate router"
+_RELAUNCH: Final = paste(Safe.RECREATE, "router")
 
 _CONSEQUENCES: Final[Mapping[Purpose, str]] = {
     Purpose.ONLY_NETWORKS: "other hosts can reach more than the containers on the listed networks",
@@ -45,7 +47,7 @@ def check_devices(context: CheckContext) -> Iterator[Finding]:
             "devices.link-local",
             f"the tc filters for {Purpose.LINK_LOCAL.value} are missing on {', '.join(optional)}",
             why=_CONSEQUENCES[Purpose.LINK_LOCAL],
-            fix="# they need the kernel modules sch_ingress and cls_bpf, and the device's qdisc clsact",
+            fix=advise("they need the kernel modules sch_ingress and cls_bpf, and the device's qdisc clsact"),
         )
     for port in detached:
         yield explain_detached_port(context, port.name, containers.get(port.name))
@@ -62,8 +64,8 @@ def read_missing_filters(context: CheckContext) -> Sequence[DeviceFilters]:
 def explain_missing_filters(context: CheckContext, missing: DeviceFilters, container: str | None) -> Finding:
     device = missing.device.name
     if missing.foreign_qdisc:
-        fix = (
-            f"# replace the qdisc {missing.foreign_qdisc} of {device} with clsact, and add your own filters"
+        fix = advise(
+            f"replace the qdisc {missing.foreign_qdisc} of {device} with clsact, and add your own filters"
             " to that; the router then restores those of weave"
         )
     elif missing.purpose is Purpose.ISOLATE_CONTAINERS and None in missing.filters.values():
@@ -83,13 +85,12 @@ def explain_detached_port(context: CheckContext, port: str, container: str | Non
     if port.startswith(host_link("")):
         # An isolated network's bridge is removed a minute after its last port has left.
         fix = _advise_restart(context, port, container)
-    else:
+    elif port.startswith(HOST_LINK_PREFIX):
         # A restart would remove the interface that `weave attach` added.
-        fix = f"ip link set {port} master {BRIDGE}"
-        if port.startswith(HOST_LINK_PREFIX):
-            fix += f" && ip link set {port} type bridge_slave hairpin on"
-        else:  # no command undoes `weave attach-bridge`
-            fix += f"  # or, to keep the two bridges apart: ip link del {port}"
+        fix = paste(Safe.RESTORE_PORT, port, BRIDGE)
+    else:  # no command undoes `weave attach-bridge`, so the operator may have done it by hand
+        fix = decide("This joins the two bridges again", f"ip link set {quote_word(port)} master {BRIDGE}")
+        fix += decide("Or keep them apart for good", f"ip link del {quote_word(port)}")
     owner = f" of container {container}" if container else ""
     return failure(
         "devices.detached",
@@ -99,10 +100,10 @@ def explain_detached_port(context: CheckContext, port: str, container: str | Non
     )
 
 
-def _advise_restart(context: CheckContext, port: str, container: str | None) -> str:
+def _advise_restart(context: CheckContext, port: str, container: str | None) -> Fix:
     if container:
         return advise_on_restart(context.docker, [container])
-    return f"# restart the container that has the port {port}"
+    return advise(f"restart the container that has the port {port}")
 
 
 def _map_containers(context: CheckContext) -> dict[str, str]:

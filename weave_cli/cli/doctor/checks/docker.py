@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Iterator
+from typing import Final
 
-from weave_cli.base.docker_service import find_docker_service
+from weave_cli.base.docker_service import advise_on_docker_restart, find_docker_service
 from weave_cli.base.errors import DockerError
+from weave_cli.base.fixes import Fix, Safe, advise, decide, paste
 from weave_cli.base.names import BRIDGE, DEFAULT_RANGE, image_name
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
@@ -20,6 +22,8 @@ from weave_cli.engine.facts import OurContainer
 from weave_cli.engine.managed_spec import ManagedPlugin
 from weave_cli.host.netlink.interfaces import find_dns_address, find_interface_address
 from weave_cli.net.addresses import Cidr, parse_cidr
+
+_BUILD: Final = paste(Safe.BUILD_IMAGE)
 
 
 def check_docker(context: CheckContext) -> Iterator[Finding]:
@@ -44,12 +48,13 @@ def check_docker(context: CheckContext) -> Iterator[Finding]:
     elif error:  # Docker creates the bridge when it starts
         yield note("docker.bridge", f"the bridge {bridge} was not checked: needs Docker")
     elif context.report is None or "DNS" in context.report:
+        launch = "weave relaunch" if context.was_launched else "weave launch --encrypt"
         yield failure(
             "docker.bridge",
             f"the bridge {bridge} has no address",
             why="weaveDNS listens on that address",
-            fix=f"weave {'relaunch' if context.was_launched else 'launch'} --no-dns"
-            "  # or set DOCKER_BRIDGE to the name of Docker's bridge",
+            fix=advise("Set DOCKER_BRIDGE to the name of Docker's bridge.")
+            + decide("Without weaveDNS, names on other hosts do not resolve", f"{launch} --no-dns"),
         )
     else:
         yield note("docker.bridge", f"the bridge {bridge} has no address; weaveDNS is off")
@@ -70,11 +75,12 @@ def _find_subnet(context: CheckContext) -> str:
     return DEFAULT_RANGE
 
 
-def _fix_docker(error: DockerError) -> str:
+def _fix_docker(error: DockerError) -> Fix:
     is_down = isinstance(error.__cause__, ConnectionRefusedError | FileNotFoundError)
     if is_down:
-        return f"{find_docker_service().start}  # or set DOCKER_HOST if Docker listens elsewhere"
-    return "docker version" + (f"  # {error.hint}" if error.hint else "")
+        start = decide("Docker also starts the containers with a restart policy", find_docker_service().start)
+        return advise("If Docker listens elsewhere, set DOCKER_HOST.") + start
+    return paste(Safe.DOCKER_VERSION) + advise(error.hint or "")
 
 
 def _check_range(client: Docker, weave_range: Cidr) -> Iterator[Finding]:
@@ -89,13 +95,12 @@ def _check_range(client: Docker, weave_range: Cidr) -> Iterator[Finding]:
     ranges = (row.get("IPRange") or row.get("Subnet") or "" for row in rows)
     docker_range = next((parse_cidr(text) for text in ranges if "." in text), None)
     if docker_range is not None and docker_range.network.overlaps(weave_range.network):
-        service = find_docker_service()
+        edit = f"Set fixed-cidr in {find_docker_service().config_file} to a subnet outside {weave_range}."
         yield warning(
             "docker.range",
             f"Docker assigns {docker_range} on bridge {BRIDGE}, overlapping weave's range {weave_range}",
             why="two containers may get the same address",
-            fix=f"${{EDITOR:-vi}} {service.config_file} && {service.restart}"
-            f"  # set fixed-cidr to a subnet outside {weave_range}",
+            fix=advise(edit) + advise_on_docker_restart(),
         )
 
 
@@ -105,7 +110,7 @@ def check_image(context: CheckContext) -> Iterator[Finding]:
     if state == "current":
         yield ok("image.current", f"{name} matches this installation")
     elif state == "missing":
-        yield note("image.current", f"{name} is not built yet; the next launch builds it", fix="weave setup")
+        yield note("image.current", f"{name} is not built yet; the next launch builds it", fix=_BUILD)
     elif state == "aged":
         yield note(
             "image.current", f"{name} has older system libraries than this host; the next launch updates it"
@@ -115,7 +120,7 @@ def check_image(context: CheckContext) -> Iterator[Finding]:
             "image.current",
             f"{name} was built from another installation",
             why="it is outdated; the next launch builds a new one, which takes a while",
-            fix="weave setup",
+            fix=_BUILD,
         )
     current = lookup.find_image_id(context.docker, name)
     outdated: dict[str, OurContainer | ManagedPlugin] = {}
@@ -133,5 +138,5 @@ def check_image(context: CheckContext) -> Iterator[Finding]:
             "image.in-use",
             f"{daemon.name} runs a different build of weave than this command",
             why="commands and daemons of different builds may be incompatible",
-            fix="weave relaunch",
+            fix=paste(Safe.RELAUNCH),
         )

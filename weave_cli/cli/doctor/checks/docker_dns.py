@@ -6,7 +6,8 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
-from weave_cli.base.docker_service import find_docker_service
+from weave_cli.base.docker_service import advise_on_docker_restart
+from weave_cli.base.fixes import Fix, advise
 from weave_cli.base.host_port import WILDCARDS
 from weave_cli.base.settings import is_older
 from weave_cli.cli.doctor.findings import Finding, failure, note, warning
@@ -38,8 +39,10 @@ def check_published_port(containers: Iterable[Facts], address: str, port: int) -
                 "dns.port",
                 f"container {name} publishes port {port} on an address that weaveDNS needs ({address})",
                 why="weaveDNS cannot listen" if state["Running"] else "the container cannot start",
-                fix="# Recreate the container with the port on one other address of this host:"
-                f" -p ADDRESS:{port}:53/udp -p ADDRESS:{port}:53/tcp",
+                fix=advise(
+                    "Recreate the container with the port on one other address of this host:"
+                    f" -p ADDRESS:{port}:53/udp -p ADDRESS:{port}:53/tcp"
+                ),
             )
 
 
@@ -50,14 +53,16 @@ def check_reload(version: str, resolv_confs: Mapping[str, str]) -> Iterator[Find
             "dns.reload",
             f"Docker gave the name server 'invalid IP' to {format_names(broken)}",
             why='Docker 29.0 to 29.2 corrupt their "dns" setting on a reload, so names do not resolve',
-            fix=f"{find_docker_service().restart}  # with live-restore, also restart those containers",
+            fix=advise_on_docker_restart() + advise("with live-restore, also restart those containers"),
         )
     elif is_older(version, "29.3") and not is_older(version, "29.0"):
         yield note(
             "dns.reload",
             f'Docker {version} corrupts its "dns" setting when it is reloaded',
             why="containers that start after 'systemctl reload docker' have no name server",
-            fix="# Upgrade to Docker 29.3 or later. Until then, restart Docker instead of reloading it.",
+            fix=advise(
+                "Upgrade to Docker 29.3 or later. Until then, restart Docker instead of reloading it."
+            ),
         )
 
 
@@ -80,7 +85,7 @@ def check_inherited_server(
     fix = advise_on_restart(client, names)
     if not is_default:
         # Not in the same command: Docker is back a few seconds before the plugin.
-        fix = f"weave dns-default enable && {find_docker_service().restart}  # once weave is back: {fix}"
+        fix = advise_on_default_dns() + advise("once weave is back, run 'weave doctor' again")
     report = warning if any(name in on_shared_networks for name in names) else note
     yield report(
         "dns.inherited",
@@ -98,8 +103,7 @@ def check_default_ndots(options: Sequence[str], search: Sequence[str], domain: s
             "dns.ndots",
             "Docker gives containers the resolver option ndots",
             why=_NDOTS_EFFECT,
-            fix="# Remove ndots from Docker's dns-opts if it is there."
-            f" Then: weave dns-default enable && {find_docker_service().restart}",
+            fix=advise("Remove ndots from Docker's dns-opts if it is there.") + advise_on_default_dns(),
         )
 
 
@@ -115,8 +119,15 @@ def check_container_ndots(resolv_confs: Mapping[str, str], domain: str) -> Itera
             "dns.ndots",
             f"the resolver option ndots is set in {format_names(names)}",
             why=_NDOTS_EFFECT,
-            fix=f"# Recreate the container with --dns-search={domain} ('dns_search:' in a Compose file).",
+            fix=advise(
+                f"Recreate the container with --dns-search={domain} ('dns_search:' in a Compose file)."
+            ),
         )
+
+
+def advise_on_default_dns(action: str = "enable") -> Fix:
+    effect = "This changes the name servers of all containers without --dns"
+    return advise_on_docker_restart(after=f"weave dns-default {action}", effect=effect)
 
 
 def format_names(names: Sequence[str]) -> str:

@@ -8,9 +8,10 @@ from contextlib import suppress
 
 from weave_cli.attach.address_fixes import advise_on_replacement, advise_on_update, find_outdated
 from weave_cli.base.errors import RouterError
+from weave_cli.base.fixes import advise, decide
 from weave_cli.base.names import HOST_LINK_PREFIX, host_link
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Finding, as_comment, failure, note, warning
+from weave_cli.cli.doctor.findings import Finding, failure, note, warning
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import read_endpoints
@@ -75,7 +76,7 @@ def explain_duplicate(
     own = next((user for user in yielding if user["IsLocal"]), None)
     if own is None:
         commands = (f"on {user['NickName']}: {ASK_DOCTOR}" for user in yielding)
-        fix = as_comment("; ".join(commands))
+        fix = advise("; ".join(commands))
     elif own["Container"] and (problem := find_outdated(own["Network"], problems)):
         fix = advise_on_update(client, problem)
     elif local is not None:
@@ -83,9 +84,9 @@ def explain_duplicate(
     elif own["IsAutomatic"]:
         fix = advise_on_restart(client, [own["Container"]], networks=[own["Network"]])
     elif own["Container"]:
-        fix = as_comment(f"give container {own['Container']} another address")
+        fix = advise(f"give container {own['Container']} another address")
     else:
-        fix = as_comment(f"run 'weave hide --network {own['Network']}', and expose it with the same options")
+        fix = advise(f"run 'weave hide --network {own['Network']}', and expose it with the same options")
     return failure(
         "containers.duplicate",
         describe_duplicate(duplicate),
@@ -127,11 +128,12 @@ def _check_ips(
         name = attached.get(entry.port) or connected.get(ip, f"on port {entry.port}")
         others = ", ".join(sorted(hosts))
         if _is_allocated_here(context, entry.cidr.address, used):
-            fix = as_comment(f"the address belongs to this host; on {others}: {ASK_DOCTOR}")
+            fix = advise(f"the address belongs to this host; on {others}: {ASK_DOCTOR}")
         elif entry.port in attached:
-            fix = f"weave detach {entry.cidr} {name} && weave attach {name}"
+            cost = f"This ends the connections of {name}, and gives it another address"
+            fix = decide(cost, f"weave detach {entry.cidr} {name} && weave attach {name}")
         else:
-            fix = f"# give the container another address: {UNIQUE_ADDRESSES_HINT}"
+            fix = advise(f"give the container another address: {UNIQUE_ADDRESSES_HINT}")
         yield failure(
             "containers.duplicate",
             f"container {name} has the address {ip}, which is also in use on {others}",
@@ -175,7 +177,7 @@ def _check_macs(context: CheckContext, *, has_peers: bool) -> Iterator[Finding]:
             "containers.mac",
             f"the MAC address {local[key][0].mac} is used by {', '.join(users)}",
             why="packets reach only the one that sent last",
-            fix="# recreate all but one of them without --mac-address or copied network settings",
+            fix=advise("recreate all but one of them without --mac-address or copied network settings"),
         )
 
 
@@ -211,5 +213,5 @@ def check_docker_ipam(context: CheckContext) -> Iterator[Finding]:
                 "containers.ipam",
                 f"Docker assigns the addresses of network {name} without coordinating with other hosts",
                 why="other hosts may assign the same addresses, so its names resolve only on this host",
-                fix=f"# {UNIQUE_ADDRESSES_HINT}",
+                fix=advise(UNIQUE_ADDRESSES_HINT),
             )

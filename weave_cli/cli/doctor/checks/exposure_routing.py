@@ -7,8 +7,9 @@ from contextlib import suppress
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.escaping import escape_line
+from weave_cli.base.fixes import advise, decide
 from weave_cli.base.host_port import host_of
-from weave_cli.cli.doctor.findings import Finding, as_comment, failure, note, warning
+from weave_cli.cli.doctor.findings import Finding, failure, note, warning
 from weave_cli.cli.doctor.peer_facts import PeerFacts
 from weave_cli.host.netlink.route_conflicts import RouteConflictError, check_routes, list_wider_routes
 from weave_cli.net.addresses import is_in_subnets, normalize_ip, parse_any_cidr
@@ -28,9 +29,9 @@ def check_exposed_routes(exposure: ExposureStatus) -> Iterator[Finding]:
                 "expose.routes",
                 error.message,
                 why=f"traffic for network {exposure['Network']} goes the wrong way",
-                fix=f"{error.command}  # also at each boot"
+                fix=decide("This rule overrides your own for that subnet, until the next boot", error.command)
                 if error.command
-                else as_comment(error.hint or ""),
+                else advise(error.hint or ""),
             )
             continue
         for route in list_wider_routes(cidr, exposure["Device"]):
@@ -58,8 +59,10 @@ def check_admitted_hosts(
             f"--allow-from admits other weave hosts to network {exposure['Network']}:"
             f" {', '.join(sorted(admitted))}",
             why="all their containers, on any network, can get in under their host's address",
-            fix="# repeat 'weave expose' with only the clients in --allow-from;"
-            " to admit a host on purpose, add its address as a /32 or /128",
+            fix=advise(
+                "repeat 'weave expose' with only the clients in --allow-from;"
+                " to admit a host on purpose, add its address as a /32 or /128"
+            ),
         )
 
 

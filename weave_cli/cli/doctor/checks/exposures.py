@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from weave_cli.base.fixes import advise, decide
 from weave_cli.cli.doctor.checks.exposure_routing import check_admitted_hosts, check_exposed_routes
 from weave_cli.cli.doctor.checks.host_names import check_host_names
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, Verdict, failure, ok, warning
 from weave_cli.host.system.sysctls import list_disabled_forwarding
 from weave_cli.router_api.report.exposures import describe_exposure
+
+_FORWARDING_COST = "This host then routes between all its networks, and IPv6 SLAAC needs accept_ra=2"
 
 
 def check_exposures(context: CheckContext) -> Iterator[Finding]:
@@ -27,7 +30,7 @@ def check_exposures(context: CheckContext) -> Iterator[Finding]:
                 "expose.address",
                 message,
                 why="this host cannot reach the network's containers by name",
-                fix="# remove the cause; the router retries every 20 s",
+                fix=advise("remove the cause; the router retries every 20 s"),
             )
             continue
         yield ok("expose.address", message)
@@ -36,7 +39,7 @@ def check_exposures(context: CheckContext) -> Iterator[Finding]:
                 "expose.forwarding",
                 f"{sysctl} is 0",
                 why=f"the machines of --allow-from cannot reach network {exposure['Network']}",
-                fix=f"sysctl -w {sysctl}=1  # also in /etc/sysctl.d; IPv6 SLAAC then needs accept_ra=2",
+                fix=decide(_FORWARDING_COST, f"sysctl -w {sysctl}=1") + advise("also in /etc/sysctl.d"),
             )
         if exposure["DNSServer"]:
             yield check_host_names(exposure, context.report)

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from weave_cli.base.escaping import quote_argument
+from weave_cli.base.fixes import Fix, decide
 from weave_cli.base.names import BRIDGE
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, note, warning
@@ -55,13 +56,17 @@ def check_foreign_addresses(context: CheckContext) -> Iterator[Finding]:
         yield report("devices.foreign", "; ".join(problems), why=CONSEQUENCE, fix=fix)
 
 
-def _format_fix(clients: Sequence[DhcpClient], removals: Iterable[str]) -> str:
+def _format_fix(clients: Sequence[DhcpClient], removals: Iterable[str]) -> Fix:
     edits = [client.edit for client in clients]
     if any(client.needs_reboot for client in clients):
-        return " && ".join(edits) + "  # then reboot; restarting only the service disconnects containers"
+        cost = "This edits its configuration, and needs a reboot: a restart disconnects containers"
+        return decide(cost, " && ".join(edits))
+    if not clients:
+        cost = "First make your network manager ignore weave* and vethw*. This deletes what it has added"
+        return decide(cost, " && ".join(removals))
     restarts = [f"systemctl restart {client.service}" for client in clients]
-    remark = "" if clients else "  # if they return, make your network manager ignore weave* and vethw*"
-    return " && ".join((*edits, *restarts, *removals)) + remark
+    cost = "This edits its configuration and restarts it, which can interrupt this host's network"
+    return decide(cost, " && ".join((*edits, *restarts, *removals)))
 
 
 def _list_ports(links: Sequence[Link]) -> set[str]:

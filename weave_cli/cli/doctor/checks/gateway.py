@@ -6,9 +6,11 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from ipaddress import IPv4Interface, ip_network
 
-from weave_cli.base.docker_service import find_docker_service
+from weave_cli.base.docker_service import advise_on_docker_restart, find_docker_service
+from weave_cli.base.fixes import advise, decide
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
 from weave_cli.cli.doctor.context import CheckContext
+from weave_cli.cli.doctor.daemon_commands import format_resume
 from weave_cli.cli.doctor.findings import Finding, failure, note, warning
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
@@ -42,7 +44,7 @@ def check_gateway(context: CheckContext) -> Iterator[Finding]:
             "gateway.nat",
             DOCKER_RULES_LOST,
             why="containers have no external connectivity, and new ones cannot publish ports",
-            fix=f"{find_docker_service().restart}  # also remove 'flush ruleset' from /etc/nftables.conf",
+            fix=advise("Remove 'flush ruleset' from /etc/nftables.conf.") + advise_on_docker_restart(),
         )
     else:
         yield from _check_ipv6(context.client)
@@ -56,7 +58,7 @@ def check_gateway(context: CheckContext) -> Iterator[Finding]:
                 "gateway.isolation",
                 f"the rules that isolate the containers on {DOCKER_GATEWAY_BRIDGE} are missing",
                 why="containers of different networks can reach each other; the plugin restores the rules",
-                fix="weave launch --resume",
+                fix=format_resume(context),
             )
         yield from _check_own_address(bridge)
         yield from _check_settings(context.client, bridge)
@@ -82,7 +84,7 @@ def _check_own_address(bridge: Facts) -> Iterator[Finding]:
             "gateway.address",
             f"{link.name} {'has lost its address' if link.is_up else 'is down'}",
             why="containers reach neither weaveDNS nor the outside; a network manager may be the cause",
-            fix=" && ".join(commands),
+            fix=decide("This host then routes that subnet to the bridge again", " && ".join(commands)),
         )
 
 
@@ -127,13 +129,13 @@ def _check_published_ports(client: Docker, endpoints: Mapping[str, Facts]) -> It
         if row["Id"] in endpoints and any(port.get("PublicPort") for port in row.get("Ports") or ())
     )
     if names:
-        service = find_docker_service()
+        when = f'Or, after setting "userland-proxy": true in {find_docker_service().config_file}'
         yield note(
             "gateway.published",
             f"local containers on weave networks cannot reach the published ports of {', '.join(names)}",
             why=f"Docker's userland proxy is off, and {DOCKER_GATEWAY_BRIDGE} isolates its containers",
-            fix="# connect to the container's name and its own port,"
-            f' or set "userland-proxy": true in {service.config_file} and run: {service.restart}',
+            fix=advise("Connect to the container's name and its own port.")
+            + advise_on_docker_restart(when=when),
         )
 
 
@@ -166,5 +168,5 @@ def _check_addresses(client: Docker, endpoints: Mapping[str, Facts]) -> Iterator
                     f"container {container.name} has tried to connect to {min(on_bridge)}"
                     f" on {DOCKER_GATEWAY_BRIDGE}, where it cannot reach other containers",
                     why="a clustered program may be advertising the address of eth0 or of its default route",
-                    fix="# make each member advertise its weave address, which 'hostname -i' prints",
+                    fix=advise("make each member advertise its weave address, which 'hostname -i' prints"),
                 )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 
+from weave_cli.base.fixes import advise
 from weave_cli.cli.doctor.findings import Finding, note
 from weave_cli.net.addresses import format_address
 from weave_cli.router_api.compose_services import is_in_project
@@ -41,7 +42,7 @@ def find_hidden_services(
                     f"container {client.name} resolves {name} to {other.name},"
                     f" not to {own.name} of its own project",
                     why="Docker answers for containers on this host itself, whatever their project",
-                    fix=f"# {_advise(client, own, known)}",
+                    fix=advise(_advise(client, own, known)),
                 )
 
 

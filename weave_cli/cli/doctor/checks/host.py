@@ -9,6 +9,7 @@ from typing import Final
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError, UsageError
+from weave_cli.base.fixes import Fix, advise
 from weave_cli.base.host_port import host_of, join_host_port
 from weave_cli.base.host_text import read_host_text
 from weave_cli.base.names import DEFAULT_RANGE, find_network_id
@@ -16,8 +17,10 @@ from weave_cli.base.settings import MIN_KERNEL_VERSION, is_older
 from weave_cli.cli.doctor.checks.subnets import advise_on_removal, check_subnets, list_host_routes
 from weave_cli.cli.doctor.context import CheckContext, DockerRequiredError
 from weave_cli.cli.doctor.daemon_commands import format_log, format_restart
-from weave_cli.cli.doctor.findings import Finding, Verdict, as_comment, failure, note, ok, warning
+from weave_cli.cli.doctor.findings import Finding, Verdict, failure, note, ok, warning
 from weave_cli.deploy import flags
+from weave_cli.deploy.address_pools import list_pools
+from weave_cli.engine.client import read_info
 from weave_cli.host.devices.bridge_ports import ISOLATED_PORTS_ADVICE, NO_ISOLATED_PORTS
 from weave_cli.host.firewall import common_ports
 from weave_cli.host.firewall.kernel_modules import MissingModulesError
@@ -27,15 +30,12 @@ from weave_cli.host.system.modules import advise_on_modules
 from weave_cli.host.system.user_namespace import PASS_TUN_ADVICE, is_in_user_namespace
 from weave_cli.lifecycle.checks.ports import PORT_PUBLISHERS, advise_on_dnsmasq, list_needed_ports
 from weave_cli.net.addresses import Cidr, is_in_subnets, parse_cidr
-from weave_cli.router_api.report.advice import START_OVER, advise_on_wireguard
+from weave_cli.router_api.report.advice import advise_on_wireguard
+from weave_cli.router_api.report.decisions import advise_on_starting_over
 from weave_cli.router_api.sync import RouterClient
 
-#: Suggested in place of a range that overlaps with a route.
-_OTHER_RANGES: Final = (
-    *(f"10.{second}.0.0/12" for second in range(64, 256, 16)),
-    "172.30.0.0/15",
-    "198.18.0.0/15",
-)
+#: Suggested in place of a range that overlaps with a route. None is in Docker's built-in address pools.
+_OTHER_RANGES: Final = (*(f"10.{second}.0.0/12" for second in range(64, 256, 16)), "198.18.0.0/15")
 _MODULES: Final = {"bridge": "bridge", "veth": "veth", "vxlan": "vxlan", "tap": "tun", "rules": "xt_addrtype"}
 
 
@@ -50,7 +50,7 @@ def check_kernel(release: str, errors: Mapping[str, HostError | None]) -> Iterat
             "kernel.version",
             f"kernel {release} is older than {MIN_KERNEL_VERSION}",
             why="it may lack isolated bridge ports, which the router needs",
-            fix=f"# install Linux {MIN_KERNEL_VERSION} or newer",
+            fix=advise(f"install Linux {MIN_KERNEL_VERSION} or newer"),
         )
     else:
         yield ok("kernel.version", f"kernel {release}")
@@ -67,17 +67,18 @@ def check_kernel(release: str, errors: Mapping[str, HostError | None]) -> Iterat
             )
 
 
-def _advise_on_feature(feature: str, error: HostError) -> str:
+def _advise_on_feature(feature: str, error: HostError) -> Fix:
     if isinstance(error, MissingModulesError):
         return advise_on_modules(error.modules)
     if NO_ISOLATED_PORTS in error.message:
-        return as_comment(ISOLATED_PORTS_ADVICE)
+        return advise(ISOLATED_PORTS_ADVICE)
     if error.code == Code.PROGRAM_MISSING and error.hint:
-        return as_comment(error.hint)
-    command = advise_on_modules([_MODULES[feature]])
-    if is_in_user_namespace():
-        return as_comment(PASS_TUN_ADVICE if feature == "tap" else f"outside this container, run: {command}")
-    return command
+        return advise(error.hint)
+    if not is_in_user_namespace():
+        return advise_on_modules([_MODULES[feature]])
+    if feature == "tap":
+        return advise(PASS_TUN_ADVICE)
+    return advise_on_modules([_MODULES[feature]], when="Outside this container")
 
 
 def check_ports(context: CheckContext) -> Iterator[Finding]:
@@ -85,7 +86,7 @@ def check_ports(context: CheckContext) -> Iterator[Finding]:
     if context.client is None and context.router is None:
         raise DockerRequiredError  # the router may outlive Docker, but only Docker can identify its processes
     if blocked := common_ports.describe_blocked_services(context.port):
-        yield note("ports.common", blocked, why=common_ports.REASON, fix=as_comment(common_ports.REMEDY))
+        yield note("ports.common", blocked, why=common_ports.REASON, fix=advise(common_ports.REMEDY))
     stored = context.config.values("router")
     if context.report is None:
         dns_address = flags.DNS_LISTEN_ADDRESS.get(stored)
@@ -124,18 +125,20 @@ def check_ports(context: CheckContext) -> Iterator[Finding]:
                 code,
                 f"no listener on {label} although the router is running",
                 why=why,
-                fix=f"{format_log(context.router, name)}; {restart}",
+                fix=format_log(context.router, name) + restart,
             )
         elif is_kernel_socket or (process is not None and _is_router_process(process.pid, context)):
             yield ok(code, f"{label} is in use by the router")
         else:
             then = f" and run '{restart}'" if context.router_runs else ""
-            stop = f"# stop that program{then},"
+            stop = f"stop that program{then},"
             if str(owner).startswith(PORT_PUBLISHERS):  # stopping dockerd would stop all containers
-                stop = f"# publish the container's port on another address or port{then},"
+                stop = f"publish the container's port on another address or port{then},"
             elif advice := advise_on_dnsmasq(needed, str(owner)):
-                stop = f"# {advice}{then},"
-            yield failure(code, f"{label} is taken by {owner}", why=why, fix=f"{stop} or {needed.remedy}")
+                stop = f"{advice}{then},"
+            yield failure(
+                code, f"{label} is taken by {owner}", why=why, fix=advise(f"{stop} or {needed.remedy}")
+            )
 
 
 def _is_router_process(pid: int, context: CheckContext) -> bool:
@@ -171,12 +174,13 @@ def _find_overlaps(context: CheckContext, ip_range: Cidr) -> Iterator[Finding]:
     for host, route, device in routes:
         if route.network.overlaps(ip_range.network):
             bridge = find_network_id(device)
+            keep = advise(f"If containers need no machine of that route in {ip_range}, narrow it on {host}.")
             yield (warning if context.is_launched else failure)(
                 "ranges.routes",
                 f"the range {ip_range} overlaps with the route {route} of {host} ({device})",
                 why="containers may be unable to reach the machines on that route, and the host to reach"
                 " containers",
-                fix=advise_on_removal(host, bridge) if bridge else change,
+                fix=advise_on_removal(host, bridge) if bridge else keep + change,
             )
     for connection in context.connections:
         name = connection["Address"]
@@ -194,17 +198,16 @@ def _find_overlaps(context: CheckContext, ip_range: Cidr) -> Iterator[Finding]:
         yield from check_subnets(context.client, networks, ip_range, routes)
 
 
-def _advise_on_range(context: CheckContext, taken: Sequence[Cidr]) -> str:
+def _advise_on_range(context: CheckContext, taken: Sequence[Cidr]) -> Fix:
+    pools = list_pools(read_info(context.client)) if context.client else ()
     for candidate in map(parse_cidr, _OTHER_RANGES):
-        if any(candidate.network.overlaps(cidr.network) for cidr in taken):
+        if any(candidate.network.overlaps(cidr.network) for cidr in (*taken, *map(parse_cidr, pools))):
             continue
         option = f"--ipalloc-range={candidate}"
         if not context.was_launched:
-            return f"weave launch {option}  # plus your other options, with the same range on all hosts"
+            return advise(f"For a new mesh, add {option} to 'weave launch --encrypt'.")
         if context.config.get("router", flags.IPALLOC_DEFAULT_SUBNET):
             option += " --unset ipalloc-default-subnet"
-        return (
-            f"{START_OVER} --force {option}"
-            "  # on all hosts, after removing their containers; then create the shared networks again"
-        )
-    return "# all hosts need an --ipalloc-range that overlaps with no route"
+        fix = advise("Another range must be free on all hosts, and needs new shared networks.")
+        return fix + advise_on_starting_over(f" --force {option}", when="On all hosts")
+    return advise("all hosts need an --ipalloc-range that overlaps with no route or address pool")

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from weave_cli.base.fixes import Safe, advise, paste
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, note
 from weave_cli.deploy.host_changes import list_host_changes
 from weave_cli.deploy.launch_options import Component
+from weave_cli.deploy.start_advice import FIRST_LAUNCH, can_resume
 from weave_cli.deploy.state_files import has_lost_units
 from weave_cli.engine.facts import OurContainer
 from weave_cli.lifecycle.host_setup import list_missing_files
@@ -30,7 +32,7 @@ def check_host_changes(context: CheckContext) -> Iterator[Finding]:
                 "daemons.lost-units",
                 "weave's systemd units are missing, but their data is still there",
                 why="router and plugin do not start at boot",
-                fix="weave launch --resume && weave install-service",
+                fix=paste(Safe.RESTORE_UNITS) if can_resume(context.config) else advise(FIRST_LAUNCH),
             )
         return
     if missing := list_missing_files("plugin" in running):
@@ -38,12 +40,12 @@ def check_host_changes(context: CheckContext) -> Iterator[Finding]:
             "daemons.host-files",
             f"weave's settings are missing from this host: {', '.join(missing)}",
             why="after a reboot, Docker may start slowly, and other programs may block weave's interfaces",
-            fix="weave relaunch",
+            fix=paste(Safe.RELAUNCH),
         )
     for change in list_host_changes(context.client, context.settings, context.config, running):
         yield note(
             "daemons.host-changed",
             str(change),
             why="this host has changed since the launch",
-            fix="weave relaunch",
+            fix=paste(Safe.RELAUNCH),
         )

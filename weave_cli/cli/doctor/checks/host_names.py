@@ -7,9 +7,10 @@ from itertools import islice
 from typing import Final
 
 from weave_cli.attach.host_dns import list_link_dns
+from weave_cli.base.fixes import Fix, Safe, advise, decide, paste
 from weave_cli.base.host_files import on_host
 from weave_cli.cli.doctor.dns_probes import resolves
-from weave_cli.cli.doctor.findings import Finding, as_comment, note, ok, warning
+from weave_cli.cli.doctor.findings import Finding, note, ok, warning
 from weave_cli.host.system.name_service import read_name_service
 from weave_cli.host.system.resolved import open_resolved
 from weave_cli.net.addresses import is_in_subnets, parse_any_cidr
@@ -36,7 +37,7 @@ def check_host_names(exposure: ExposureStatus, report: Report | None) -> Finding
         is_registered = resolved is not None and all(map(resolved.is_registered, list_link_dns([exposure])))
     service = read_name_service(exposure["Domain"], has_resolved=has_resolved)
     if service.obstacle:
-        return warning(_CODE, service.obstacle.cause, why=_WHY, fix=as_comment(service.obstacle.remedy))
+        return warning(_CODE, service.obstacle.cause, why=_WHY, fix=advise(service.obstacle.remedy))
     if service.local_server:
         return _check_local_server(service.local_server, exposure, _find_sample_name(exposure, report))
     if not has_resolved:
@@ -44,7 +45,7 @@ def check_host_names(exposure: ExposureStatus, report: Report | None) -> Finding
         return note(
             _CODE,
             f"systemd-resolved is not running: this host's resolver must look up {target}",
-            fix=as_comment(f"for dnsmasq, one per line in {DNSMASQ_FILE}: {lines}"),
+            fix=advise(f"for dnsmasq, one per line in {DNSMASQ_FILE}: {lines}"),
         )
     if not is_registered:
         return warning(
@@ -57,10 +58,10 @@ def _check_local_server(server: str, exposure: ExposureStatus, sample: str | Non
     """Ask for a real name, because rebind protection removes only the addresses from a response."""
     subject = f"this host's name server, {server},"
     target = f"{zone_of(exposure)} at {exposure['DNSServer']}"
-    fix = (
-        f"printf '%s\\n' {shlex.join(list_dnsmasq_lines(exposure))} >>{DNSMASQ_FILE}"
-        " && systemctl restart dnsmasq"
-        f"  # if port 53 is in use, also add {' and '.join(DNSMASQ_BINDING)};"
+    edit = f"printf '%s\\n' {shlex.join(list_dnsmasq_lines(exposure))} >>{DNSMASQ_FILE}"
+    fix = decide("This interrupts dnsmasq, and changes its settings", f"{edit} && systemctl restart dnsmasq")
+    fix += advise(
+        f"if port 53 is in use, also add {' and '.join(DNSMASQ_BINDING)};"
         " other servers must likewise forward the zone and allow private addresses in it"
     )
     if sample is None:
@@ -87,10 +88,6 @@ def _find_sample_name(exposure: ExposureStatus, report: Report | None) -> str | 
     return None
 
 
-def _format_registration(exposure: ExposureStatus) -> str:
-    device = exposure["Device"]
-    domain = shlex.quote(f"~{exposure['Domain']}")
-    return (
-        f"resolvectl domain {device} {domain} && resolvectl dns {device} {exposure['DNSServer']}"
-        "  # plugin and proxy should do this: see their logs"
-    )
+def _format_registration(exposure: ExposureStatus) -> Fix:
+    fix = paste(Safe.REGISTER_DNS_SERVER, exposure["Device"], f"~{exposure['Domain']}", exposure["DNSServer"])
+    return fix + advise("plugin and proxy should do this: see their logs")

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from weave_cli.base.fixes import advise
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.daemon_commands import format_log
 from weave_cli.cli.doctor.findings import Finding, note
@@ -22,16 +23,13 @@ def check_ipsec_policy(context: CheckContext) -> Iterator[Finding]:
         if has_guard(choose_ports(context.port, context.clear_sources).vxlan, context.clear_sources):
             return
         message = "the IPsec policy that blocks unencrypted VXLAN is missing"
-        fix = (
-            f"{format_log(context.router, context.settings.router_container)}  # says why, if it was refused"
-        )
+        log = format_log(context.router, context.settings.router_container)
+        fix = log + advise("says why, if it was refused")
     except OSError as error:
         message = (
             f"the kernel refuses the IPsec policy that blocks unencrypted VXLAN: {error.strerror or error}"
         )
-        fix = (
-            "# the kernel needs the module xfrm_user; on a 64-bit kernel, install weave with a 64-bit Python"
-        )
+        fix = advise("the kernel needs the module xfrm_user; a 64-bit kernel needs weave on a 64-bit Python")
     yield note(
         "firewall.ipsec-policy",
         message,

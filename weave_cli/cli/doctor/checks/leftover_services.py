@@ -6,6 +6,8 @@ import shlex
 from collections.abc import Callable, Collection, Iterator, Sequence
 
 from weave_cli.attach.records import read_project
+from weave_cli.base.escaping import quote_argument
+from weave_cli.base.fixes import Fix, advise, decide, offer
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, note
 from weave_cli.engine.client import Docker
@@ -14,6 +16,7 @@ from weave_cli.engine.restart_advice import advise_on_restart
 from weave_cli.router_api.compose_services import is_in_project
 from weave_cli.router_api.container_records import ContainerRecord, parse_record
 from weave_cli.router_api.discovery import PROJECT_LABEL, SERVICE_LABEL
+from weave_cli.router_api.report.decisions import advise_on_lost_host
 from weave_cli.router_api.report.dns import DnsService
 from weave_cli.router_api.report.limited_names import read_names
 from weave_cli.router_api.report.reports import Report
@@ -33,7 +36,7 @@ def check_leftover_services(context: CheckContext) -> Iterator[Finding]:
         )
 
 
-def find_removed_services(report: Report, format_restart: Callable[[str], str]) -> Iterator[Finding]:
+def find_removed_services(report: Report, format_restart: Callable[[str], Fix]) -> Iterator[Finding]:
     """Note each container that weaveDNS hides from a client whose own service of that name was removed."""
     dns = report.get("DNS")
     # With `--only-networks`, a restart would not help: other hosts' short names never resolve.
@@ -46,10 +49,8 @@ def find_removed_services(report: Report, format_restart: Callable[[str], str]) 
             "containers.removed-service",
             f"container {client} does not resolve {service} to {container}{project}",
             why=f"its own service {service} was removed while it ran, and {container} may be unrelated",
-            fix=(
-                f"# Start its own {service} again."
-                f" Only if it is meant to use {container}: {format_restart(client)}"
-            ),
+            fix=advise(f"Start its own {service} again.")
+            + offer(format_restart(client), f"After a restart, {client} uses {container}"),
         )
 
 
@@ -75,18 +76,21 @@ def find_leftover_services(
         subject = f"service {service['Service']} of project {service['Project']}"
         if origin not in nicknames:
             place = f"on the absent host {host}"
-            fix = f"# Start that host. If it is gone for good: weave rmpeer {origin}"
+            fix = advise("Start that host.") + advise_on_lost_host(f"weave rmpeer {quote_argument(origin)}")
         elif origin == report["Router"]["Name"] and (names := list_stopped(service)):
             place = f"is stopped ({', '.join(names)}) and"
-            fix = f"# Start it. If it is a leftover, delete it with its files: docker rm {shlex.join(names)}"
+            remove = f"docker rm {shlex.join(names)}"
+            fix = advise("Start it.") + decide(
+                "Removal deletes its files", remove, when="If it is a leftover"
+            )
         else:
             place = f"is stopped on {host} and"
-            fix = f"# Start it. If it is a leftover, remove it: 'weave doctor' on {host} says how."
+            fix = advise(f"Start it. If it is a leftover, remove it: 'weave doctor' on {host} says how.")
         yield note(
             "containers.stopped-service",
             f"{subject} {place} hides the running container {hidden.name} from {client.name}",
             why=f"while the project has this service, {service['Service']} resolves to no other container",
-            fix=f"{fix}\n# After a removal, restart {client.name} if it is meant to use {hidden.name}.",
+            fix=fix + advise(f"After a removal, restart {client.name} if it is meant to use {hidden.name}."),
         )
 
 

@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final
 
+from weave_cli.base.fixes import advise
 from weave_cli.cli.doctor.findings import Finding, warning
 from weave_cli.engine.facts import Facts, read_networks
 from weave_cli.router_api.container_records import list_scoped_names
@@ -49,8 +50,10 @@ class LimitedNameCheck:
                 _CODE,
                 seen,
                 why="with --only-networks, weaveDNS ignores this name of another host",
-                fix="# Connect the container that has the name to a listed network, and use its full name."
-                f" For another machine: weave dns-add ADDRESS -h {self.names.qualify(name)}",
+                fix=advise(
+                    "Connect the container that has the name to a listed network, and use its full name."
+                    f" For another machine: weave dns-add ADDRESS -h {self.names.qualify(name)}"
+                ),
             )
         changes = " and with ".join(_list_changes(name, meant, networks, dns_options))
         return warning(
@@ -58,8 +61,10 @@ class LimitedNameCheck:
             seen,
             why=f"with --only-networks, another host's container resolves only as {meant.name},"
             f" and only on network {meant.network}",
-            fix=f"# If it is meant to use the container on {self.nicknames.get(meant.origin, meant.origin)},"
-            f" recreate {container} with {changes}.",
+            fix=advise(
+                f"If it is meant to use the container on {self.nicknames.get(meant.origin, meant.origin)},"
+                f" recreate {container} with {changes}."
+            ),
         )
 
 

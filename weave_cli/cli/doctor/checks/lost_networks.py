@@ -13,6 +13,7 @@ from typing import Final
 
 from weave_cli.attach.records import read_project
 from weave_cli.base.escaping import quote_argument, quote_word
+from weave_cli.base.fixes import decide
 from weave_cli.base.names import PLUGIN_DRIVERS
 from weave_cli.base.settings import is_older
 from weave_cli.cli.doctor.findings import Finding, note
@@ -64,10 +65,11 @@ def _describe(row: Facts, network: str, *, has_failed: bool) -> Finding:
     alias = f"--alias={quote_word(service)} " if service else ""
     connect = f"docker network connect {alias}{quote_argument(network) if network else 'NETWORK'} {name}"
     commands = f"{connect} && docker start {name}" if has_failed else connect
-    fix = f"{commands}  # first add any other --alias or --ip that it had"
+    cost = "Other containers there can then reach it. Add any other --alias or --ip that it had"
+    fix = decide(cost, commands)
     if not network:
         seen = f"container {name} has lost a network at its last start"
-        return note("plugin.lost-network", seen, why=_CAUSE, fix=f"# {fix}")
+        return note("plugin.lost-network", seen, why=_CAUSE, fix=fix)
     return note(
         "plugin.lost-network",
         f"container {name} is no longer on network {network}, on which it was created",

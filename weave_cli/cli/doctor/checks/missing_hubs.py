@@ -1,6 +1,6 @@
 """Finds a reverse proxy that is not a hub, as after a console recreated it without its endpoint options.
 
-Only the operator can say which container is a hub, so each fix is a comment.
+Only the operator can say which container is a hub, so each fix is a decision.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Final
 
 from weave_cli.attach.records import list_name_scopes
 from weave_cli.base.errors import RouterError
-from weave_cli.base.escaping import escape_line
+from weave_cli.base.fixes import advise, decide
 from weave_cli.base.names import DISCOVERY_DIRECTORY
 from weave_cli.cli.doctor.checks.discovery import mounts_from
 from weave_cli.cli.doctor.checks.docker_dns import format_names
@@ -27,6 +27,7 @@ from weave_cli.router_api.report.networks import HostCopy
 from weave_cli.router_api.sync import RouterClient
 
 _WHY: Final = f"the hub is not running, or was recreated without {HUB_OPTION}, as by Portainer's editor"
+_COST: Final = "A hub reaches every container there, and reconnecting it ends its connections"
 _WEB_PORTS: Final = (80, 443)
 
 #: A container's name, its endpoint, and its row in `docker ps`.
@@ -65,7 +66,7 @@ def find_missing_hub(
     is_reported = False
     for name, endpoint, row in spokes:
         reads_discovery = mounts_from(row, f"{DISCOVERY_DIRECTORY}/{network}")
-        fix = f"# If {name} is meant to be a hub, run: {_format_reconnect(name, endpoint)}"
+        fix = decide(_COST, _format_reconnect(name, endpoint), when=f"If {name} is meant to be a hub")
         is_proxy = reads_discovery or (_serves_web(row, is_internal=is_internal) and not hub_may_be_offline)
         if has_no_hub and is_proxy:
             is_reported = True
@@ -88,7 +89,9 @@ def find_missing_hub(
             code,
             f"network {network} has no hub, so these containers reach no other one there: {names}",
             why=_WHY,
-            fix=f"# Start the hub, or on its host, connect it again with --driver-opt {HUB_OPTION}=true.",
+            fix=advise(
+                f"Start the hub, or on its host, connect it again with --driver-opt {HUB_OPTION}=true."
+            ),
         )
 
 
@@ -121,4 +124,4 @@ def _format_reconnect(name: str, endpoint: NetworkEndpoint) -> str:
         options.append(f"--ip6={endpoint.address6}")
     target = [endpoint.network_name, name]
     connect = ["docker", "network", "connect", "--driver-opt", f"{HUB_OPTION}=true", *options, *target]
-    return escape_line(f"docker network disconnect {shlex.join(target)} && {shlex.join(connect)}")
+    return f"docker network disconnect {shlex.join(target)} && {shlex.join(connect)}"

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from weave_cli.base.escaping import quote_argument
+from weave_cli.base.fixes import decide
 from weave_cli.base.host_port import join_host_port, split_host_port
 from weave_cli.cli.doctor.findings import Finding, note
 from weave_cli.router_api.report.host_states import HostState, list_hosts
@@ -32,5 +33,5 @@ def check_moved_hosts(report: Report) -> Iterator[Finding]:
         yield note(
             "connections.moved",
             f"this host looks for {missing[ip]} at a fixed address",
-            fix=f"# if it is no longer at {quote_argument(ip)}: {command}",
+            fix=decide("This replaces the stored address", command, when=f"If it is no longer at {ip}"),
         )

@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Container, Iterator
 
 from weave_cli.attach.smaller_mtus import SmallerMtu
+from weave_cli.base.fixes import NO_FIX, Fix, advise, decide
 from weave_cli.cli.doctor.findings import Finding, note, ok, warning
 from weave_cli.engine.client import Docker
 from weave_cli.engine.restart_advice import advise_on_restart
 from weave_cli.net.ipv6 import MIN_IPV6_MTU
+from weave_cli.router_api.report.decisions import advise_on_fixed_mtu
 from weave_cli.router_api.report.mtu import (
     ADJUST_CONTAINERS,
     MtuReport,
@@ -59,18 +61,18 @@ def _check_low_mtu(mtu: MtuReport, *, can_fragment: bool) -> Iterator[Finding]:
             "connections.low-mtu",
             f"an MTU of {value} is too low for IPv6, and may be for QUIC, also within one host",
             why="another host has WEAVE_MTU, a release before 0.8.0, or containers that keep this MTU",
-            fix="# unless a path needs that MTU, upgrade all hosts,"
-            f" or run on each: WEAVE_MTU={MIN_IPV6_MTU} weave relaunch",
+            fix=advise("Unless a path needs that MTU, upgrade all hosts.")
+            + advise_on_fixed_mtu(MIN_IPV6_MTU),
         )
     elif is_at_minimum(mtu) and not mtu["IsExplicit"] and mtu.get("Narrowest", value) < value:
         # An explicit MTU ends the limit on the route in the tunnel, but not that of the default route.
         helps = can_fragment and mtu["Uplink"] >= value
-        fix = f"# WireGuard in a VPN can fragment, slowly. On both hosts: WEAVE_MTU={value} weave relaunch"
+        fix = advise("WireGuard in a VPN can fragment, slowly.") + advise_on_fixed_mtu(value, "On both hosts")
         yield note(
             "connections.narrow-path",
             f"a path to another host has room for {mtu['Narrowest']} bytes of a container's packet",
             why="TCP adapts, and UDP after losing one datagram; QUIC needs 1228 bytes on that path",
-            fix=fix if helps else "",
+            fix=fix if helps else NO_FIX,
         )
 
 
@@ -78,19 +80,21 @@ def _describe(mtu: int, *, is_explicit: bool) -> str:
     return f"WEAVE_MTU={mtu}" if is_explicit else f"an MTU of {mtu}"
 
 
-def _advise(mtu: MtuReport, peer: PeerMtu) -> str:
+def _advise(mtu: MtuReport, peer: PeerMtu) -> Fix:
     """The host with the larger MTU has to change, unless IPv6 needs that MTU."""
+    cost, unset = "The hosts then choose the MTU themselves", "weave relaunch --unset WEAVE_MTU"
+    there = f"On {peer['NickName']}"
     if mtu["IsExplicit"] and mtu["Value"] > peer["Mtu"]:
-        return "weave relaunch --unset WEAVE_MTU"
+        return decide(cost, unset)
     if peer["IsExplicit"]:
-        return f"# on {peer['NickName']}: weave relaunch --unset WEAVE_MTU"
-    return f"# on {peer['NickName']}: upgrade weave, or run: WEAVE_MTU={mtu['Value']} weave relaunch"
+        return decide(cost, unset, when=there)
+    return advise(f"{there}, upgrade weave.") + advise_on_fixed_mtu(mtu["Value"], there)
 
 
 def explain_smaller(client: Docker, smaller: SmallerMtu) -> Finding:
     if smaller.container is None:
         name = f"on port {smaller.port.name}"
-        fix = "# detach it and attach it again, or launch the proxy, which raises the MTU"
+        fix = advise("detach it and attach it again, or launch the proxy, which raises the MTU")
     else:
         name = smaller.container
         fix = advise_on_restart(client, [name])

@@ -6,16 +6,12 @@ from collections.abc import Iterator
 from typing import Final
 
 from weave_cli.attach.address_fixes import advise_on_update
-from weave_cli.cli.doctor.findings import Finding, as_comment, failure, note, warning
+from weave_cli.base.fixes import Fix, advise
+from weave_cli.cli.doctor.findings import Finding, failure, note, warning
 from weave_cli.engine.client import Docker
 from weave_cli.router_api.network_copies import CopyState
 from weave_cli.router_api.report.address_conflicts import advise_on_overlap, describe_overlap
-from weave_cli.router_api.report.networks import (
-    NetworkProblem,
-    describe_choice,
-    describe_problem,
-    format_update,
-)
+from weave_cli.router_api.report.networks import NetworkProblem, advise_on_problem, describe_problem
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.report.summary import describe_versions
 
@@ -39,7 +35,7 @@ def check_networks(client: Docker | None, report: Report | None) -> Iterator[Fin
             "networks.overlap",
             describe_overlap(overlap),
             why="no container can join both, and those of the newer one may get no address",
-            fix=as_comment(advise_on_overlap(overlap)),
+            fix=advise(advise_on_overlap(overlap)),
         )
 
 
@@ -49,19 +45,18 @@ def check_versions(report: Report | None) -> Iterator[Finding]:
             "versions.mixed",
             message,
             why="they work together, but newer features need the newer version",
-            fix="# install the same version on all hosts, and run 'weave relaunch' on those that changed",
+            fix=advise(
+                "install the same version on all hosts, and run 'weave relaunch' on those that changed"
+            ),
         )
 
 
-def _advise(client: Docker | None, problem: NetworkProblem) -> str:
+def _advise(client: Docker | None, problem: NetworkProblem) -> Fix:
     host = problem["NickName"]
-    command = format_update(problem)
-    if command and problem["IsLocal"] and client:
-        command = advise_on_update(client, problem)
-    if choice := describe_choice(problem, command):
-        return as_comment(choice)  # it names the host
-    if command:
-        return command if problem["IsLocal"] else as_comment(f"on {host}: {command}")
+    if fix := advise_on_problem(problem):
+        if problem["IsLocal"] and client:
+            return advise_on_update(client, problem)
+        return advise(f"on {host}: {fix}") if fix.commands and not problem["IsLocal"] else fix
     if problem["State"] == CopyState.UNSUPPORTED:
-        return as_comment(f"upgrade weave on {host}")
-    return as_comment(f"check Docker and the plugin's log on {host}; the plugin keeps trying")
+        return advise(f"upgrade weave on {host}")
+    return advise(f"check Docker and the plugin's log on {host}; the plugin keeps trying")

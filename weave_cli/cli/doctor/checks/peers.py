@@ -8,11 +8,13 @@ from typing import Final
 
 from weave_cli.base.connection_failures import CLOCK_SKEW_LIMIT_S
 from weave_cli.base.escaping import quote_word
+from weave_cli.base.fixes import decide
 from weave_cli.base.plurals import format_count
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
 from weave_cli.cli.doctor.peer_facts import PeerFacts
-from weave_cli.router_api.report.advice import SET_CLOCK, describe_skew
+from weave_cli.router_api.report.advice import describe_skew
+from weave_cli.router_api.report.decisions import advise_on_clock, advise_on_rejoin
 from weave_cli.router_api.report.reports import Report
 
 #: Smaller differences are harmless, and the measurement includes the round trip.
@@ -27,7 +29,7 @@ def check_clocks(peers: Iterable[PeerFacts], report: Report | None = None) -> It
     is_ours_wrong = others_agree and min(map(abs, skews)) > _MAX_HARMLESS_SKEW_S
     if is_ours_wrong:
         message = f"this host's clock is {describe_skew(-skews[0])} those of {len(skews)} other hosts"
-        yield _report_skew(message, skews[0], "here")
+        yield _report_skew(message, skews[0], "Here")
     for peer in peers:
         if peer.skew_s is None:
             reason = (
@@ -40,13 +42,13 @@ def check_clocks(peers: Iterable[PeerFacts], report: Report | None = None) -> It
             yield ok("clocks.skew", f"the clock of {peer.nickname} is in sync")
         elif not is_ours_wrong:
             message = f"the clock of {peer.nickname} is {describe_skew(peer.skew_s)} ours"
-            yield _report_skew(message, peer.skew_s, "on the host whose clock is wrong")
+            yield _report_skew(message, peer.skew_s, "On the host whose clock is wrong")
 
 
 def _report_skew(message: str, skew_s: float, where: str) -> Finding:
     verdict = failure if abs(skew_s) > CLOCK_SKEW_LIMIT_S else warning
     why = f"DNS names expire too early or too late, and above {CLOCK_SKEW_LIMIT_S} s hosts refuse to connect"
-    return verdict("clocks.skew", message, why=why, fix=f"{SET_CLOCK}  # {where}")
+    return verdict("clocks.skew", message, why=why, fix=advise_on_clock(where))
 
 
 def check_names(context: CheckContext) -> Iterator[Finding]:
@@ -59,7 +61,7 @@ def check_names(context: CheckContext) -> Iterator[Finding]:
             f"{copy['Copy']} is a copy of {copy['NickName']} ({copy['Original']}): both have the peer name"
             f" {copy['Name']}",
             why="both would allocate the same addresses, so the copy is refused",
-            fix=f"weave rejoin  # on {copy['Copy']}",
+            fix=advise_on_rejoin(f"On {copy['Copy']}"),
         )
     owners = defaultdict(list, {router["NickName"]: [router["Name"]]})
     for peer in context.peers:
@@ -68,11 +70,12 @@ def check_names(context: CheckContext) -> Iterator[Finding]:
     for nickname, names in duplicates.items():
         unique = f"{nickname}-{names[0].replace(':', '')[-4:]}"
         rename = f"weave relaunch --nickname={quote_word(unique)}"
+        where = "Here" if names[0] == router["Name"] else f"On {names[0]}"
         yield warning(
             "names.nickname",
             f"{len(names)} hosts are called {nickname}: {', '.join(names)}",
             why="status, rmpeer and logs cannot tell them apart; they may be clones of one disk",
-            fix=rename if names[0] == router["Name"] else f"# on {names[0]}: {rename}",
+            fix=decide("Scripts that use the old nickname no longer find the host", rename, when=where),
         )
     if not duplicates:
         yield ok("names.nickname", f"{format_count(len(owners), 'host')}, no duplicate nicknames")

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+import time
+from collections.abc import Collection, Iterator, Sequence
 from itertools import chain
 from pathlib import Path
 from typing import Final
 
 from weave_cli.base.escaping import quote_argument, quote_word
+from weave_cli.base.fixes import Safe, advise, decide, paste
 from weave_cli.base.names import GLOBAL_DRIVER, MESH_DRIVER, PLUGIN_CONTAINER, PLUGIN_DRIVERS
 from weave_cli.cli.doctor.checks.lost_networks import check_lost_networks
 from weave_cli.cli.doctor.context import CheckContext
@@ -25,6 +27,8 @@ from weave_cli.engine.recovery import list_failed, list_failed_dependents
 from weave_cli.engine.start_order import list_keys, list_stages, select_dependents
 
 _OUR_SOCKETS: Final = (f"{MESH_DRIVER}.sock", f"{GLOBAL_DRIVER}.sock")
+_ENDPOINT_DELAY_S: Final = 1.0
+_START_COST: Final = "This runs their programs again, so leave out those that you no longer need"
 
 
 def check_plugin(context: CheckContext) -> Iterator[Finding]:
@@ -47,7 +51,7 @@ def check_plugin(context: CheckContext) -> Iterator[Finding]:
             "the plugin was launched without access to the /etc/hosts files of this Docker engine",
             why="Docker 28.0 to 29.0 writes a container's own address as ::ffff:10.32.0.1, which"
             " 'hostname -i' then prints",
-            fix="weave relaunch --recreate plugin  # then restart the containers",
+            fix=paste(Safe.RECREATE, "plugin") + advise("then restart the containers"),
         )
     plugin_networks = networks.list_our_networks(client)
     names = ", ".join(entry.name for entry in plugin_networks)
@@ -56,7 +60,7 @@ def check_plugin(context: CheckContext) -> Iterator[Finding]:
             "plugin.networks",
             f"Docker has plugin networks ({names}), but the plugin is not running",
             why="each Docker call that needs them takes 15 s or more, and so does Docker's start",
-            fix=f"{format_start(context, 'plugin')}  # or, if you do not need it: weave stop",
+            fix=format_start(context, "plugin") + decide("Or disconnect this host", "weave stop"),
         )
     elif plugin_networks:
         yield ok("plugin.networks", f"plugin networks: {names}")
@@ -72,14 +76,30 @@ def check_plugin(context: CheckContext) -> Iterator[Finding]:
         )
     for network in plugin_networks:
         yield from _check_disconnected(context, network.name, is_default=network.name == default)
-    for network in plugin_networks:
-        for endpoint in (entry.name for entry in network.attached if entry.id.startswith("ep-")):
+    yield from _check_endpoints(client, plugin_networks)
+
+
+def _check_endpoints(client: Docker, plugin_networks: Sequence[networks.WeaveNetwork]) -> Iterator[Finding]:
+    """Docker also lists an endpoint without its container while that starts or stops."""
+    if not (suspects := _list_bare_endpoints(plugin_networks)):
+        return
+    time.sleep(_ENDPOINT_DELAY_S)
+    existing = set(map(read_row_name, lookup.list_container_rows(client, all=True)))
+    for network, _, name in sorted(suspects & _list_bare_endpoints(networks.list_our_networks(client))):
+        if name not in existing:
+            disconnect = f"docker network disconnect -f {quote_word(network)} {quote_argument(name)}"
             yield warning(
                 "plugin.endpoint",
-                f"network {network.name} has an endpoint without a container: {endpoint}",
+                f"network {network} has an endpoint without a container: {name}",
                 why="its name and address stay in use, and the network cannot be removed",
-                fix=f"docker network disconnect -f {quote_word(network.name)} {quote_argument(endpoint)}",
+                fix=decide("If a container has that name by now, it loses the network", disconnect),
             )
+
+
+def _list_bare_endpoints(plugin_networks: Sequence[networks.WeaveNetwork]) -> set[tuple[str, str, str]]:
+    """Return the network, ID and name of each endpoint that Docker lists without a container."""
+    entries = ((network.name, entry) for network in plugin_networks for entry in network.attached)
+    return {(network, entry.id, entry.name) for network, entry in entries if entry.id.startswith("ep-")}
 
 
 def _check_disconnected(context: CheckContext, network: str, *, is_default: bool) -> Iterator[Finding]:
@@ -92,7 +112,7 @@ def _check_disconnected(context: CheckContext, network: str, *, is_default: bool
                 f"container {container.name} refers to the ID of an earlier network {network},"
                 " which was removed",
                 why="Docker cannot start it any more",
-                fix=f"# recreate it with --network={quote_word(network)}",
+                fix=advise(f"recreate it with --network={quote_word(network)}"),
             )
     names = [container.name for container in containers if not container.is_lost]
     if names and is_default:  # the plugin does not repair the networks that users create with Docker
@@ -130,7 +150,7 @@ def _check_failed_starts(client: Docker) -> Iterator[Finding]:
             "plugin.failed-starts",
             f"these containers failed to start while weave was not running: {', '.join(names)}",
             why="without a restart policy, only a container that has just failed and is unchanged is started",
-            fix=f"docker start {' '.join(names)}  # leave out those that you no longer need",
+            fix=decide(_START_COST, f"docker start {' '.join(names)}"),
         )
     others = [container for container in candidates if container not in dependents]
     running = _list_running_keys(client, network_ids) if others else ()
@@ -139,7 +159,7 @@ def _check_failed_starts(client: Docker) -> Iterator[Finding]:
             "plugin.failed-starts",
             f"these containers failed to start while one that they need was down: {', '.join(names)}",
             why="that container is running now, but Docker does not try again",
-            fix=f"docker start {' '.join(names)}  # leave out those that you no longer need",
+            fix=decide(_START_COST, f"docker start {' '.join(names)}"),
         )
 
 
@@ -158,7 +178,8 @@ def _check_socket(context: CheckContext, path: Path, state: str, *, is_running: 
             "plugin.foreign-socket",
             f"no response on {path}, which belongs to another plugin",
             why="commands such as docker volume ls wait 15 s for it",
-            fix=f"# start that plugin, or: rm {quote_word(str(path))}",
+            fix=advise("Start that plugin.")
+            + decide("Without the socket, Docker cannot find it", f"rm {quote_word(str(path))}"),
         )
     restart = format_restart(context.plugin, PLUGIN_CONTAINER)
     if state == "silent":

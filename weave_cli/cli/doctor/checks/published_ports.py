@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv6Address, ip_address
 
+from weave_cli.base.fixes import advise
 from weave_cli.cli.doctor.findings import Finding, note
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import RunningContainer
@@ -37,7 +38,7 @@ def check_published_ports(client: Docker, containers: Sequence[RunningContainer]
                         f"container {container.name} publishes port {number}/{protocol},"
                         f" but listens only on its weave address {address}",
                         why="published ports lead to another interface, so Docker's connections are refused",
-                        fix="# make the server listen on 0.0.0.0; for Next.js, set HOSTNAME=0.0.0.0",
+                        fix=advise("make the server listen on 0.0.0.0; for Next.js, set HOSTNAME=0.0.0.0"),
                     )
 
 

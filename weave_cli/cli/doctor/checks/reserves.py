@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from weave_cli.base.fixes import Safe, advise, decide, paste
 from weave_cli.cli.doctor.findings import Finding, note, ok, warning
 from weave_cli.router_api.report.ipam import Reserve, RingState, find_ring_state
 from weave_cli.router_api.report.reports import Report
@@ -19,7 +20,8 @@ def check_reserves(report: Report) -> Iterator[Finding]:
         return
     router = report["Router"]
     if find_ring_state(ipam) is RingState.IDLE and len(router["Peers"]) > 1:
-        yield note(_CODE, "no addresses are in reserve until the range is divided", fix="weave prime")
+        fix = decide("This divides the range now, among the connected hosts", "weave prime")
+        yield note(_CODE, "no addresses are in reserve until the range is divided", fix=fix)
     reserves = ipam.get("Reserves", [])
     if not reserves or all(entry["Peer"] == router["Name"] for entry in ipam["Entries"] or ()):
         return
@@ -40,7 +42,7 @@ def check_reserves(report: Report) -> Iterator[Finding]:
             _CODE,
             _describe(lacking),
             why=_WHY,
-            fix="weave status ipam  # start the unreachable hosts that it lists",
+            fix=paste(Safe.STATUS, "ipam") + advise("start the unreachable hosts that it lists"),
         )
 
 

@@ -5,18 +5,20 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from functools import cache
 
-from weave_cli.base.docker_service import find_docker_service
+from weave_cli.base.docker_service import advise_on_docker_restart
 from weave_cli.base.errors import HostError
+from weave_cli.base.fixes import Safe, advise, paste
 from weave_cli.base.host_port import WILDCARDS, host_of, parse_host_port
 from weave_cli.base.plurals import format_count
 from weave_cli.cli.dns_default import files, side_effects
 from weave_cli.cli.dns_default.state import DockerDns, read_docker_dns
 from weave_cli.cli.doctor.checks import default_dns_effects, docker_dns
 from weave_cli.cli.doctor.checks.dns_clients import Client, ClientSurvey
+from weave_cli.cli.doctor.checks.docker_dns import advise_on_default_dns
 from weave_cli.cli.doctor.container_files import read_resolv_conf
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.dns_probes import resolves
-from weave_cli.cli.doctor.findings import Finding, as_comment, failure, note, ok, warning
+from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
 from weave_cli.deploy import flags
 from weave_cli.engine.lookup import inspect_rows, list_container_rows
 from weave_cli.host.netlink.interfaces import find_dns_address
@@ -37,7 +39,7 @@ def check_resolvers(context: CheckContext) -> Iterator[Finding]:
     try:
         state = read_docker_dns(context.settings)
     except HostError as error:
-        yield note("dns.default", f"not checked: {error.message}", fix=as_comment(error.hint or ""))
+        yield note("dns.default", f"not checked: {error.message}", fix=advise(error.hint or ""))
     else:
         is_container = context.router is not None and not context.router.is_service
         has_plugin = context.plugin is not None and context.plugin.is_running
@@ -111,35 +113,36 @@ def check_default(state: DockerDns, address: str | None, *, sees_host: bool) -> 
             code,
             f"name servers are set both in {state.file} and with --dns on the command line of dockerd",
             why="Docker will not start again",
-            fix="# remove --dns from the command line, or run: weave dns-default disable",
+            fix=advise("Remove --dns from the command line, or run 'weave dns-default disable'."),
         )
     elif listed is None:
         yield warning(
             code,
             f"weaveDNS was made the default, but is no longer the first name server in {state.file}",
             why="containers without --dns cannot resolve weave names once Docker has restarted",
-            fix=f"{_format_enable()}  # or 'weave dns-default disable', which removes {files.RECORD}",
+            fix=advise(f"If you meant that, 'weave dns-default disable' removes {files.RECORD}.")
+            + advise_on_default_dns(),
         )
     elif address is None:
         yield warning(
             code,
             f"Docker's default name server is {listed}, but weaveDNS is off",
             why="containers depend on the fallback servers",
-            fix=f"weave dns-default disable && {find_docker_service().restart}",
+            fix=advise_on_default_dns("disable"),
         )
     elif listed != address:
         yield warning(
             code,
             f"Docker's default name server is {listed}, but weaveDNS has moved to {address}",
             why="containers may be unable to resolve weave names, and may wait for that server",
-            fix=_format_enable(),
+            fix=advise_on_default_dns(),
         )
     elif state.needs_restart:
         yield warning(
             code,
             "Docker has not been restarted since 'weave dns-default enable'",
             why="until then, containers without --dns cannot resolve weave names",
-            fix=find_docker_service().restart,
+            fix=advise_on_docker_restart(),
         )
     elif len(state.servers) > 1:
         yield ok(code, f"weaveDNS is Docker's default name server; fallback: {', '.join(state.servers[1:])}")
@@ -148,15 +151,14 @@ def check_default(state: DockerDns, address: str | None, *, sees_host: bool) -> 
             code,
             "weaveDNS is Docker's only name server",
             why="containers resolve no names while weave is stopped",
-            fix="# to add a second one: weave dns-default enable --fallback ADDRESS"
-            f" && {find_docker_service().restart}",
+            fix=advise_on_default_dns("enable --fallback ADDRESS"),
         )
     else:
         yield warning(
             code,
             "weaveDNS is Docker's only name server, and the plugin is not running",
             why="the router learns the host's name servers from the plugin, so public names may not resolve",
-            fix="weave relaunch --recreate plugin",
+            fix=paste(Safe.RECREATE, "plugin"),
         )
 
 
@@ -176,9 +178,9 @@ def check_clients(
     """
     code = "dns.containers"
     others = []
-    fix = f"# Recreate the container with $(weave dns-args), or with 'dns: {address}' in its Compose file."
+    fix = advise(f"Recreate the container with $(weave dns-args), or 'dns: {address}' in its Compose file.")
     if address not in defaults:
-        fix += f" For all containers without --dns: {_format_enable()}"
+        fix += advise_on_default_dns()
     for client in clients:
         if client.limit_warning:
             yield client.limit_warning
@@ -191,7 +193,7 @@ def check_clients(
                     code,
                     f"container {client.name} is only on internal networks, and does not use weaveDNS there",
                     why="that matters only for reaching containers on other hosts by name",
-                    fix=f"# Recreate the container with --dns={client.network_servers[0]}.",
+                    fix=advise(f"Recreate the container with --dns={client.network_servers[0]}."),
                 )
             continue
         if uses_network_server:
@@ -205,7 +207,7 @@ def check_clients(
                     "dns.musl",
                     f"container {client.name} uses musl, which queries {' and '.join(servers)} at once",
                     why="a weave name does not resolve whenever another server responds before weaveDNS",
-                    fix=f"# Recreate the container with --net=weave, or with only --dns={address}.",
+                    fix=advise(f"Recreate the container with --net=weave, or with only --dns={address}."),
                 )
             continue
         needed = min(client.mentioned, default=None)
@@ -226,25 +228,21 @@ def check_clients(
             code,
             f"{format_count(len(others), 'container')} on weave networks without weaveDNS: {names}",
             why="that matters only for reaching containers on other hosts by name",
-            fix=as_comment(f"{name_limit} {fix.removeprefix('# ')}"),
+            fix=advise(name_limit) + fix,
         )
 
 
 def _describe_route_problem(client: Client, address: str) -> Finding:
     if client.network_servers:
         server = client.network_servers[0]
-        fix = f"# Recreate the container with --dns={server}, or with 'dns: {server}' in its Compose file"
+        fix = f"Recreate the container with --dns={server}, or with 'dns: {server}' in its Compose file"
     else:
-        fix = "# Use a network from 'weave network create', with the first address of its subnet as --dns"
+        fix = "Use a network from 'weave network create', with the first address of its subnet as --dns"
     needs_names = client.network_servers or client.mentioned
     report = warning if needs_names else note
     return report(
         "dns.route",
         f"container {client.name} cannot reach weaveDNS at {address}: {client.route_problem}",
         why="it cannot resolve the names of containers on other hosts",
-        fix=f"{fix} (Linux 5.14 or later).",
+        fix=advise(f"{fix} (Linux 5.14 or later)."),
     )
-
-
-def _format_enable() -> str:
-    return f"weave dns-default enable && {find_docker_service().restart}"

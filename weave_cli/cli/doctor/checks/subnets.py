@@ -10,7 +10,8 @@ from ipaddress import IPv4Network
 from typing import Final, NamedTuple
 
 from weave_cli.base.docker_service import STOP_EFFECT
-from weave_cli.base.escaping import quote_word
+from weave_cli.base.escaping import quote_argument
+from weave_cli.base.fixes import Fix, advise, decide
 from weave_cli.base.names import DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE, find_network_id
 from weave_cli.cli.doctor.findings import Finding, note, warning
 from weave_cli.cli.doctor.peer_facts import PeerFacts
@@ -73,7 +74,8 @@ def check_subnets(
                 f"network {network.name} ({subnet}) overlaps with Docker's address pools,"
                 f" so a new bridge on this host may get {taken}",
                 why="no container could then be on both networks",
-                fix=f"# {_advise_on_recreation(network)}, or set Docker's default-address-pools on all hosts",
+                fix=_advise_on_recreation(network)
+                + advise("Or set Docker's default-address-pools on all hosts."),
             )
 
 
@@ -95,43 +97,34 @@ def _map_bridges(client: Docker) -> dict[str, str]:
 def _explain_route(network: NetworkEntry, route: HostRoute, bridges: Mapping[str, str]) -> Finding:
     host, destination, device = route
     subject = f"network {network.name} ({network.definition.subnet}) overlaps with"
-    recreate = _advise_on_recreation(network)
+    fix = _advise_on_recreation(network)
     bridge = bridges.get(device) or find_network_id(device)
     if device == DOCKER_GATEWAY_BRIDGE:
         seen = f"{device} ({destination}) on {host}"
         why = "its containers cannot start there, unless that bridge is unused and weave can move it"
         if network.definition.is_internal:  # its own containers do not join that bridge
             why = "containers there cannot start on both it and a weave network that is not internal"
-        fix = (
-            f"# {_format_place(host)}stop the containers on {device} and their sidecars, {STOP_EFFECT};"
-            f" run 'docker network rm {device}' and start them again; or {recreate}"
-        )
+        cost = f"You must stop its containers and their sidecars meanwhile, {STOP_EFFECT}"
+        fix += decide(cost, f"docker network rm {device}", when=f"To move {device} instead, on {host}")
     elif device == DOCKER_BRIDGE:
         seen = f"Docker's default bridge ({destination}) on {host}"
         why = "its containers there may not reach weaveDNS or the host, and cannot also join that bridge"
-        fix = f"# {recreate}"
     elif bridge:
         seen = f"Docker's network {bridge} ({destination}) on {host}"
         why = "a container that is on both cannot start"
-        fix = f"{advise_on_removal(host, bridge)}; or {recreate}"
+        fix += advise_on_removal(host, bridge)
     else:
         seen = f"the route {destination} of {host} ({device})"
         why = "its containers cannot reach the machines behind that route"
-        fix = f"# {recreate}"
     return warning("ranges.routes", f"{subject} {seen}", why=why, fix=fix)
 
 
-def advise_on_removal(host: str, docker_network: str) -> str:
+def advise_on_removal(host: str, docker_network: str) -> Fix:
     """Return advice on removing a Docker network's route. Deleting any other could cut the host off."""
-    return (
-        f"# {_format_place(host)}create that network again with another --subnet,"
-        f" after: docker network rm {docker_network}"
-    )
+    cost = f"Removing {docker_network} deletes its settings; create it again with another --subnet"
+    return decide(cost, f"docker network rm {quote_argument(docker_network)}", when=f"On {host}")
 
 
-def _advise_on_recreation(network: NetworkEntry) -> str:
-    return f"run 'weave network rm {network.name}' once it is unused, and create it without --subnet"
-
-
-def _format_place(host: str) -> str:
-    return "" if host == _THIS_HOST else f"on {quote_word(host)}, "
+def _advise_on_recreation(network: NetworkEntry) -> Fix:
+    cost = f"Removing {network.name} deletes its settings on all hosts; create it again without --subnet"
+    return decide(cost, f"weave network rm {quote_argument(network.name)}", when="Once it is unused")

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from weave_cli.attach.records import find_attached_link, map_shared_network_ids, read_network_owner
+from weave_cli.base.fixes import advise
 from weave_cli.base.names import MESH_NETWORK
 from weave_cli.cli.doctor.findings import Finding, note
 from weave_cli.engine.client import Docker
@@ -50,14 +51,16 @@ def find_unlisted(
             "discovery.host-network",
             f"discovery leaves out labelled containers on the host's network: {', '.join(on_host)}",
             why="a proxy that reads only discovery responds with 404 for their sites",
-            fix="# to publish one, move its labels to a relay: see the guide 'Moving an existing project'",
+            fix=advise(
+                "to publish one, move its labels to a relay: see the guide 'Moving an existing project'"
+            ),
         )
     for networks, names in by_networks.items():
         yield note(
             "discovery.edge",
             f"discovery leaves out labelled containers outside network {networks}: {', '.join(names)}",
             why="a proxy that reads only discovery responds with 404 for their sites",
-            fix=f"# to publish one, add it to network {networks}",
+            fix=advise(f"to publish one, add it to network {networks}"),
         )
 
 

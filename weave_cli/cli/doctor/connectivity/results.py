@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Literal
+from typing import Final, Literal
 
-from weave_cli.base.escaping import quote_word
+from weave_cli.base.fixes import Fix, Safe, advise, paste
 from weave_cli.router_api.report.advice import advise_on_mtu
 from weave_cli.router_api.report.host_states import Host
 from weave_cli.router_api.report.mesh import KERNEL_OVERLAYS, FallbackCode, Router
@@ -16,6 +16,11 @@ Probe = Literal["address", "udp", "tcp", "mtu", "multicast", "name"]
 #: A packet's path is: container, bridge, our router, their router, their bridge, container. In addition,
 #: weaveDNS resolves names, and the plugin connects containers to the network.
 Leg = Literal["plugin", "container-bridge", "router-router", "peer-router", "peer-bridge", "dns"]
+
+DOCTOR: Final = paste(Safe.DOCTOR)
+CHECK_CONNECTIONS: Final = DOCTOR + paste(Safe.STATUS, "connections")
+_CHECK_BRIDGE: Final = DOCTOR + paste(Safe.LIST_FORWARD_RULES)
+_ON_BOTH: Final = advise("on both hosts")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,7 +65,7 @@ class Loss:
 
     leg: Leg
     reason: str
-    fix: str
+    fix: Fix
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -91,7 +96,7 @@ def diagnose(host: str, probes: Sequence[ProbeResult], evidence: Evidence) -> Lo
         return Loss(
             leg="dns",
             reason=next(result.detail for result in probes if result.probe == "name"),
-            fix="weave doctor; weave status dns",
+            fix=DOCTOR + paste(Safe.STATUS, "dns"),
         )
     return _diagnose_peer(host, failed, evidence) if host else _diagnose_local(failed, evidence)
 
@@ -101,7 +106,7 @@ def explain_lost_replies(host: str) -> Loss:
     return Loss(
         leg="router-router",
         reason=f"single packets reach {host}, but replies to its pings are lost",
-        fix="weave relaunch; weave doctor  # on both hosts",
+        fix=paste(Safe.RELAUNCH) + DOCTOR + _ON_BOTH,
     )
 
 
@@ -114,7 +119,7 @@ def _diagnose_local(failed: set[Probe], evidence: Evidence) -> Loss:
         reason = "full-size packets do not pass between containers on this host"
     else:
         reason = "multicast does not pass between containers on this host"
-    return Loss(leg="container-bridge", reason=reason, fix="weave doctor; iptables -S FORWARD")
+    return Loss(leg="container-bridge", reason=reason, fix=_CHECK_BRIDGE)
 
 
 def _diagnose_peer(host: str, failed: set[Probe], evidence: Evidence) -> Loss:
@@ -125,7 +130,7 @@ def _diagnose_peer(host: str, failed: set[Probe], evidence: Evidence) -> Loss:
     if basics and link is not None and (link.state != "established" or link.overlay is None):
         cause = "no UDP packets get through" if link.overlay is None else link.state
         reason = f"the connection to {host} carries no traffic: {cause}"
-        return Loss(leg="router-router", reason=reason, fix="weave doctor; weave status connections")
+        return Loss(leg="router-router", reason=reason, fix=CHECK_CONNECTIONS)
     path = _describe_path(link)
     if basics:
         return _diagnose_from_counters(host, path, evidence)
@@ -139,7 +144,7 @@ def _diagnose_peer(host: str, failed: set[Probe], evidence: Evidence) -> Loss:
     reason = (
         f"multicast reaches {host}, but the reply is lost" if arrived else f"multicast does not reach {host}"
     )
-    return Loss(leg="router-router", reason=f"{reason}, via {path}", fix="weave doctor  # on both hosts")
+    return Loss(leg="router-router", reason=f"{reason}, via {path}", fix=DOCTOR + _ON_BOTH)
 
 
 def _describe_path(link: RouterLink | None) -> str:
@@ -157,16 +162,14 @@ def _diagnose_from_counters(host: str, path: str, evidence: Evidence) -> Loss:
         return Loss(
             leg="peer-router",
             reason=f"the router of {host} does not report which packets arrived",
-            fix=f"weave doctor  # on {quote_word(host)}",
+            fix=DOCTOR + advise(f"on {host}"),
         )
     if not sum(received.values()):
         reason = f"none of our packets reached {host} via {path}"
-        return Loss(
-            leg="router-router", reason=reason, fix="weave doctor; weave status connections  # on both hosts"
-        )
+        return Loss(leg="router-router", reason=reason, fix=CHECK_CONNECTIONS + _ON_BOTH)
     if not evidence.arp:
         reason = f"our frames reached {host}, but its replies do not come back via {path}"
-        return Loss(leg="router-router", reason=reason, fix=f"weave doctor  # on {quote_word(host)}")
+        return Loss(leg="router-router", reason=reason, fix=DOCTOR + advise(f"on {host}"))
     if not any(count for kind, count in received.items() if kind != "arp"):
         reason = f"frames reach {host}, but IP packets do not: a firewall rule there drops them"
     else:
@@ -174,7 +177,7 @@ def _diagnose_from_counters(host: str, path: str, evidence: Evidence) -> Loss:
     return Loss(
         leg="peer-bridge",
         reason=reason,
-        fix=f"weave doctor; iptables -S FORWARD  # on {quote_word(host)}",
+        fix=_CHECK_BRIDGE + advise(f"on {host}"),
     )
 
 
@@ -188,7 +191,7 @@ def judge_by_heartbeats(nickname: str, host: Host | None) -> TargetResult:
     if host is None or not host.path:
         cause = f": {host.reason or host.state}" if host else ""
         reason = f"no heartbeats pass between this host and {nickname}{cause}"
-        loss = Loss(leg="router-router", reason=reason, fix="weave doctor; weave status connections")
+        loss = Loss(leg="router-router", reason=reason, fix=CHECK_CONNECTIONS)
         return replace(result, loss=loss)
     return replace(result, skipped=f"{skipped}; they pass ({host.path})")
 

@@ -10,7 +10,8 @@ from typing import Any, Final
 from weave_cli.attach.dns import get_dns_address
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import UsageError, WeaveError
-from weave_cli.base.escaping import escape_line, quote_word
+from weave_cli.base.escaping import escape_line
+from weave_cli.base.fixes import Fix, Safe, advise, paste
 from weave_cli.base.json_values import Json, JsonError
 from weave_cli.base.lock import CONNECTIVITY_TEST, owner_lock
 from weave_cli.base.names import image_name
@@ -26,6 +27,8 @@ from weave_cli.cli.doctor.connectivity.echo_server import echoing
 from weave_cli.cli.doctor.connectivity.hosts import Hosts, choose_hosts
 from weave_cli.cli.doctor.connectivity.probes import Prober
 from weave_cli.cli.doctor.connectivity.results import (
+    CHECK_CONNECTIONS,
+    DOCTOR,
     Evidence,
     Leg,
     Loss,
@@ -113,9 +116,7 @@ def _test_all(
 ) -> Iterator[TargetResult]:
     api = RouterClient(settings.http_address)
     if pair.plugin_error:
-        yield _unreached(
-            "", "plugin", pair.plugin_error, fix="weave doctor; weave relaunch --recreate plugin"
-        )
+        yield _unreached("", "plugin", pair.plugin_error, fix=DOCTOR + paste(Safe.RECREATE, "plugin"))
     targets = [_Target(host="", address=ip, fqdn=pair.second.fqdn) for ip in pair.second.addresses]
     limited: dict[str, str] = {}
     if hosts.names:
@@ -130,7 +131,7 @@ def _test_all(
         yield from (offer for offer in offers if isinstance(offer, TargetResult))
     for host, why in hosts.down.items():
         reason = f"no connection to {host}: {why}"
-        yield _unreached(host, "router-router", reason, fix="weave doctor; weave status connections")
+        yield _unreached(host, "router-router", reason, fix=CHECK_CONNECTIONS)
     server = dns and (dns if pair.plugin_error else _DOCKER_DNS)
     for own, local in zip(pair.first.addresses, pair.second.addresses, strict=False):
         family = [target for target in targets if is_ipv6(target.address) == is_ipv6(own)]
@@ -163,7 +164,7 @@ def _test_shared_network(
     try:
         container = pair.start(f"{derive_isolated_network(key).vni:06x}", name)
     except WeaveError as error:
-        yield _unreached("", "plugin", error.message, fix="weave doctor")
+        yield _unreached("", "plugin", error.message, fix=DOCTOR)
         return
     for own in container.addresses:
         family = [target for target in targets if is_ipv6(target.address) == is_ipv6(own)]
@@ -244,11 +245,10 @@ def _read_offers(response: Mapping[str, Any]) -> Sequence[_Target | TargetResult
             reason = (
                 f"the router of {host} cannot respond to probes: {content.get('problem', 'no reason given')}"
             )
-    fix = f"weave doctor  # on {quote_word(host)}"
-    return [_unreached(host, "peer-router", reason, fix=fix)]
+    return [_unreached(host, "peer-router", reason, fix=DOCTOR + advise(f"on {host}"))]
 
 
-def _unreached(host: str, leg: Leg, reason: str, *, fix: str) -> TargetResult:
+def _unreached(host: str, leg: Leg, reason: str, *, fix: Fix) -> TargetResult:
     """Return the result for a target that cannot be probed."""
     return TargetResult(host=host, address="", probes=(), loss=Loss(leg=leg, reason=reason, fix=fix))
 

@@ -1,0 +1,43 @@
+"""The decisions that several checks and commands offer, so that each cost is worded once. No I/O."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from weave_cli.base.fixes import Fix, decide
+
+SET_CLOCK: Final = "timedatectl set-ntp true || chronyc makestep"
+#: Discards this host's addresses, but keeps its options, peers and secret.
+_START_OVER: Final = "weave reset --keep-config && weave relaunch"
+
+RESET_COST: Final = (
+    "A reset discards the host's addresses and disconnects its containers, so remove them first"
+)
+ADJUST_BY_PROXY: Final = decide(
+    "The proxy adjusts running containers, but stays part of this host's configuration", "weave launch-proxy"
+)
+
+
+def advise_on_starting_over(options: str = "", *, when: str = "To go ahead") -> Fix:
+    """options: those of the relaunch, with a leading space."""
+    return decide(RESET_COST, _START_OVER + options, when=when)
+
+
+def advise_on_rejoin(when: str = "To go ahead") -> Fix:
+    cost = "Rejoining gives up the host's name or share of the range; containers may need new addresses"
+    return decide(cost, "weave rejoin", when=when)
+
+
+def advise_on_lost_host(removal: str) -> Fix:
+    """removal: the command that takes over the host's addresses."""
+    cost = "Removing a host gives its addresses to others, which duplicates them if it still runs"
+    return decide(cost, removal, when="If it is permanently gone, on one host only")
+
+
+def advise_on_clock(where: str) -> Fix:
+    return decide("This can make the clock jump for all programs", SET_CLOCK, when=where)
+
+
+def advise_on_fixed_mtu(mtu: int, where: str = "On all hosts") -> Fix:
+    cost = "The MTU then no longer adapts, and running containers need a restart"
+    return decide(cost, f"WEAVE_MTU={mtu} weave relaunch", when=where)
