@@ -10,8 +10,8 @@ from __future__ import annotations
 from weave_cli.base.error_codes import Code, ExitStatus
 from weave_cli.base.escaping import redact_passwords
 
-#: A plain `weave launch` would drop the stored options and password.
-START_HINT = "Start it with 'weave launch --resume', which keeps the options of any earlier launch."
+#: For code that cannot read the stored configuration; see deploy/start_advice.py.
+START_HINT = "'weave status' says whether weave is running, and how to start it."
 REPORT_BUG_HINT = "Please report it in the issue tracker of the repository that weave was installed from."
 
 

@@ -8,11 +8,11 @@ from __future__ import annotations
 import io
 import secrets
 import tarfile
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
 from typing import Any, Final, cast
 
-from docker.errors import NotFound
+from docker.errors import APIError, NotFound
 from docker.types import LogConfig
 from docker.types import Mount as DockerMount
 from docker.utils import version_lt
@@ -33,8 +33,10 @@ from weave_cli.deploy.specs import (
     Mount,
 )
 from weave_cli.deploy.tar_streams import add_member
-from weave_cli.engine.client import Docker, docker_errors, ignoring_error
+from weave_cli.engine.client import Docker, docker_errors, ignoring_error, read_info
+from weave_cli.engine.errors import QueryError
 from weave_cli.engine.lookup import list_container_rows
+from weave_cli.engine.support import SNAP_REMEDY, is_snap
 
 NO_RESTART: Final = {"Name": "no", "MaximumRetryCount": 0}
 _ALWAYS: Final = {"Name": "always", "MaximumRetryCount": 0}
@@ -89,7 +91,7 @@ def create_container(client: Docker, spec: ContainerSpec, *, is_staged: bool = F
     environment = {**({RESTARTED: "yes"} if is_restarted else {}), **spec.environment}
     if spec.component == "router":
         environment[CONTAINER_KEY] = secrets.token_hex()
-    with docker_errors(f"create container {spec.name}"):
+    with _explaining_snap(client), docker_errors(f"create container {spec.name}"):
         host_config = client.api.create_host_config(
             network_mode="host",
             pid_mode="host" if spec.sees_host else None,
@@ -116,14 +118,34 @@ def create_container(client: Docker, spec: ContainerSpec, *, is_staged: bool = F
         )
         container_id = str(response["Id"])
         if spec.password is not None:
-            # The reader strips one newline, so the password itself may end with one.
-            write_file(client, container_id, PASSWORD_FILE, spec.password + b"\n")
+            _write_password(client, container_id, spec.password)
         return container_id
 
 
+def _write_password(client: Docker, container_id: str, password: bytes) -> None:
+    try:
+        # The reader strips one newline, so the password itself may end with one.
+        write_file(client, container_id, PASSWORD_FILE, password + b"\n")
+    except APIError:
+        # Docker would also refuse to read the file, so neither a rollback nor a later launch could go on.
+        remove_container(client, container_id)
+        raise
+
+
 def start_container(client: Docker, container_id: str, *, name: str) -> None:
-    with docker_errors(f"start container {name}"):
+    with _explaining_snap(client), docker_errors(f"start container {name}"):
         client.api.start(container_id)
+
+
+@contextmanager
+def _explaining_snap(client: Docker) -> Iterator[None]:
+    """Add the remedy if a snap cannot mount a directory of the host. It has a read-only /var/lib."""
+    try:
+        yield
+    except QueryError as error:
+        if "read-only file system" in error.reason and is_snap(read_info(client)):
+            error.hint = SNAP_REMEDY
+        raise
 
 
 def set_restart_policy(client: Docker, name: str, policy: Mapping[str, Any]) -> None:

@@ -9,10 +9,11 @@ from __future__ import annotations
 from typing import Final
 
 from weave_cli.base.errors import StoreError
+from weave_cli.base.fixes import Safe
 from weave_cli.deploy.host_config import HostConfig, read_config
 
 #: A plain `weave launch` would drop the stored options and password.
-RESUME: Final = "weave launch --resume"
+RESUME: Final = Safe.RESUME.value
 FIRST_LAUNCH: Final = (
     "To start a new mesh, run 'weave launch --encrypt'.\n"
     "To join one, run 'weave launch --join TOKEN' with a token from 'weave invite' on a member."
@@ -36,4 +37,4 @@ def read_start_advice() -> str:
     try:
         return advise_on_start(read_config() or HostConfig())
     except StoreError:  # only root can read it
-        return f"If weave has run on this host before, start it with '{RESUME}'.\n{FIRST_LAUNCH}"
+        return f"If 'weave status config' shows a router, start it with '{RESUME}'.\n{FIRST_LAUNCH}"

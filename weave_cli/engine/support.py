@@ -9,6 +9,11 @@ from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import DockerError
 
 PODMAN: Final = "Podman is not supported, because it cannot use Docker's network plugins"
+SNAP_REMEDY: Final = (
+    "Docker is a snap here, which cannot mount what weave needs from /var/lib.\n"
+    "Removing the snap deletes its containers, images and volumes, so back them up first. Then replace it"
+    " with Docker Engine from Docker's or your distribution's packages."
+)
 
 
 class UnsupportedEngineError(DockerError):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 
 from weave_cli.base.error_codes import Code, NoticeCode
@@ -30,11 +30,12 @@ from weave_cli.deploy.host_state import PASSWORD, HostState, Instance
 from weave_cli.deploy.launch_options import COMPONENTS, Component, LaunchOptions
 from weave_cli.deploy.own_containers import AlreadyRunningError, RestartingError
 from weave_cli.deploy.service_units import UNITS
+from weave_cli.deploy.start_advice import FIRST_LAUNCH, advise_on_start, can_resume
 from weave_cli.deploy.stored_limit import list_only_networks
 from weave_cli.lifecycle.checks.router import check_peers
-from weave_cli.lifecycle.membership.enrolment import Enrolment
+from weave_cli.lifecycle.membership.enrolment import TURN_ENCRYPTION_OFF, Enrolment
 from weave_cli.lifecycle.transaction import Goal, Transaction
-from weave_cli.net.join_advice import advise_on_launching
+from weave_cli.net.join_advice import RESET_COST, advise_on_launching
 
 
 @dataclass(frozen=True)
@@ -161,7 +162,7 @@ def _configure_router(request: LaunchRequest, *, keeps_stored: bool) -> HostConf
     config = request.enrolment.prepare(old, config, keeps_stored=keeps_stored, is_launch=True)
     is_repeated = request.interrupted is not None and config == old
     if not is_repeated:
-        _check_not_running(request.state, "router", () if options.token else options.peers)
+        _check_not_running(request.state, "router", _advise_on_running_router(options, old))
     check_peers(options.peers, config.router_settings(request.settings))
     for conflict in _list_mesh_conflicts(request, old.values("router"), config):
         request.reporter.notice(f"WARNING: {conflict}. Change it on the other hosts as well.")
@@ -206,16 +207,30 @@ def _find_launched(state: HostState, component: Component) -> Instance | None:
     return container if container is not None and container.is_running else None
 
 
-def _check_not_running(state: HostState, component: Component, peers: Sequence[str] = ()) -> None:
-    """Raise AlreadyRunningError if it is running. peers: those on the command line, for the hint."""
+def _advise_on_running_router(options: LaunchOptions, old: HostConfig) -> str:
+    """Return how a running router gets what this launch asks for; empty if it asks for nothing special."""
+    if options.token:
+        return "To leave its present mesh and join with this token, run 'weave relaunch --join TOKEN'."
+    if options.encrypt and old.password is None:
+        return (
+            "It runs without encryption. With encryption, other hosts need an invitation to connect."
+            " To turn it on, run 'weave relaunch --encrypt'."
+        )
+    if options.peers:
+        return f"To add peers, run 'weave connect {' '.join(map(quote_word, options.peers))}'."
+    return ""
+
+
+def _check_not_running(state: HostState, component: Component, advice: str = "") -> None:
+    """Raise AlreadyRunningError if it is running. advice: the first line of the hint."""
     if (existing := _find_launched(state, component)) is not None:
         hint = f"You can stop it with 'weave stop-{component}', or change options with 'weave relaunch'."
         if down := [
             name for name in filter(state.config.should_run, COMPONENTS) if not state.find_running(name)
         ]:
             hint = f"To start the {' and the '.join(down)}, run 'weave relaunch'.\n{hint}"
-        if peers:
-            hint = f"To add peers, run 'weave connect {' '.join(map(quote_word, peers))}'.\n{hint}"
+        if advice:
+            hint = f"{advice}\n{hint}"
         raise AlreadyRunningError(f"{existing.process.name} is already running", hint=hint)
 
 
@@ -268,11 +283,7 @@ def _change_config(request: LaunchRequest, recreate: Collection[Component]) -> H
     state = request.state
     old = state.config
     if not old.daemons or ("router" in recreate and "router" not in old.daemons):
-        raise HostError(
-            "this host has no stored configuration",
-            hint="Run 'weave launch' with the options you want.",
-            code=Code.ROUTER_ABSENT,
-        )
+        raise HostError("this host has no stored configuration", hint=FIRST_LAUNCH, code=Code.ROUTER_ABSENT)
     given = collect_values(options, settings)
     if both := sorted(options.unset.intersection(options.daemon_values)):
         raise UsageError(f"{both[0]} is both given and unset", hint="Omit one or the other.")
@@ -291,13 +302,13 @@ def _change_config(request: LaunchRequest, recreate: Collection[Component]) -> H
     if variable in list_changed(old.values("router"), new.values("router")):
         raise UsageError(
             f"{variable} cannot be changed, because the router's volume is named after it",
-            hint=f"To use another name, run {advise_on_launching(list_only_networks(new))}.",
+            hint=f"{RESET_COST}\nTo use another name, run {advise_on_launching(list_only_networks(new))}.",
         )
     affected = {name for values in new.daemons.values() for name in values}
     for name in sorted(given.keys() - affected - options.unset):
         request.reporter.notice(f"WARNING: {name} has no effect without its daemon.", NoticeCode.IGNORED)
     if "router" not in new.daemons and (options.encrypt or options.token or options.has_password):
-        raise HostError("the router was never launched", hint="Use 'weave launch'.", code=Code.ROUTER_ABSENT)
+        raise HostError("the router was never launched", hint=FIRST_LAUNCH, code=Code.ROUTER_ABSENT)
     disabled = (old.disabled - enabled) | {name for name, is_on in switches.items() if not is_on}
     return replace(new, disabled=disabled, stopped=old.stopped - enabled)
 
@@ -310,15 +321,15 @@ def _check_stays_in_mesh(request: LaunchRequest, config: HostConfig, *, force: b
     if is_encrypted and config.password is None and PASSWORD not in request.options.unset:
         raise UsageError(
             f"the router has a password, but {CONFIG_FILE} has none",
-            hint="Give it to 'weave relaunch' with --password-file."
-            " To turn encryption off: weave relaunch --unset password",
+            hint=f"Give it to 'weave relaunch' with --password-file.\n{TURN_ENCRYPTION_OFF}",
             code=Code.BAD_PASSWORD,
         )
     values = routers[0].values if routers else request.enrolment.read_shared_options(state.config)
     if not force and (conflicts := _list_mesh_conflicts(request, values, config)):
         raise UsageError(
             conflicts[0],
-            hint="To change it, run 'weave relaunch --force' with the new value on every host.",
+            hint="Hosts with different values cannot connect."
+            " To change it, run 'weave relaunch --force' with the new value on every host.",
             code=Code.OTHER_NETWORK,
         )
 
@@ -328,11 +339,9 @@ def make_service_goal(request: LaunchRequest, *, as_services: bool) -> Goal:
     state = request.state
     config = request.state.config
     if as_services and not state.has_units and not state.list_instances("router"):
-        is_stopped = "router" in config.daemons
-        launch = "weave launch --resume" if is_stopped else "weave launch"
         raise HostError(
-            "weave is stopped" if is_stopped else "weave was never launched on this host",
-            hint=f"Run '{launch}', then 'weave install-service' again.",
+            "weave is stopped" if can_resume(config) else "weave was never launched on this host",
+            hint=f"{advise_on_start(config)}\nThen run 'weave install-service' again.",
             code=Code.ROUTER_ABSENT,
         )
     request.enrolment.check_stored_password(config)

@@ -18,7 +18,7 @@ from weave_cli.lifecycle.session import Session
 from weave_cli.router_api.report.host_states import list_hosts
 from weave_cli.router_api.report.ipam import Owner, find_lease, identify_owner, list_owners
 from weave_cli.router_api.report.reports import Report
-from weave_cli.router_api.sync import RESPONSE_TIMEOUT_S, RouterClient
+from weave_cli.router_api.sync import RESPONSE_TIMEOUT_S, STATUS_TIMEOUT_S, RouterClient
 
 #: Time for the router's last gossip to reach other hosts.
 _GOSSIP_GRACE_S: Final = 0.5
@@ -26,8 +26,7 @@ _GOSSIP_GRACE_S: Final = 0.5
 _FORCED_TIMEOUT_S: Final = 10.0
 #: While the original is off, no host can tell that this one is a copy. So the operator must.
 ADVICE_FOR_COPIES: Final = (
-    "On a copy of another host, a handover locks the original out. Run this there instead:"
-    " weave stop-router && weave reset --force"
+    "On a copy of another host, first run 'weave stop-router', or the reset locks the original out."
 )
 
 
@@ -70,6 +69,15 @@ class Handover:
             _warn_if_missed(session, report, "would be")
         elif owner := _find_own_share(report):
             yield PlannedAction(act="hand over", kind=f"{owner.size} addresses", name="to another host")
+
+
+def may_have_peers(session: Session) -> bool:
+    """Return whether the running router knows other hosts, or cannot say."""
+    router = RouterClient(session.settings.http_address, timeout_s=STATUS_TIMEOUT_S)
+    try:
+        return bool(list_hosts(router.read_report()))
+    except RouterError:
+        return True
 
 
 def warn_about_stopped_router(session: Session) -> None:

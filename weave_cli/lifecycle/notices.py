@@ -51,10 +51,12 @@ def _merge_daemons(actions: Sequence[PlannedAction]) -> list[PlannedAction]:
     return [action._replace(of=" and ".join(filter(None, names))) for action, names in daemons.items()]
 
 
-def warn_about_losses(session: Session, old: HostConfig) -> None:
+def warn_about_losses(session: Session, old: HostConfig, new: HostConfig) -> None:
     """Warn if a router that resumes has lost its options, or all its peers."""
     if "router" not in old.daemons:
         warning = "WARNING: no options of an earlier launch are stored, so only the given ones apply."
+        if new.password is None:
+            warning += " Traffic is NOT encrypted, and any host can join."
         session.reporter.notice(warning, NoticeCode.OPTION_DROPPED)
     elif not old.peers and not has_state(find_state_directory(session.client, session.settings)):
         session.reporter.notice(

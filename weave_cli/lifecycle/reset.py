@@ -38,7 +38,7 @@ from weave_cli.engine.facts import OurContainer, RunningContainer, read_row_name
 from weave_cli.host.devices.guest import find_guest_ports, read_guest
 from weave_cli.host.system.discovery_directory import list_discovery_directory, remove_discovery_directory
 from weave_cli.lifecycle.foreign import report_left_alone
-from weave_cli.lifecycle.handover import ADVICE_FOR_COPIES, Handover, warn_about_stopped_router
+from weave_cli.lifecycle.handover import ADVICE_FOR_COPIES, Handover, may_have_peers, warn_about_stopped_router
 from weave_cli.lifecycle.operations import host, storage
 from weave_cli.lifecycle.operations.gateway_bridge import list_gateway_removal, restore_gateway_bridge
 from weave_cli.lifecycle.operations.swarm_plugin import (
@@ -225,11 +225,9 @@ def _check_unused(session: Session, *, keep_config: bool, hands_over: bool) -> N
     lines = [f"  network {name}: {description}" for name, description in members if description]
     if lines:
         command = "weave reset --force --keep-config" if keep_config else "weave reset --force"
-        hint = f"Remove them first, or disconnect them: {command}"
-        if hands_over:
-            hint += (
-                f"\nEither way, reset hands this host's addresses over to other hosts.\n{ADVICE_FOR_COPIES}"
-            )
+        hint = f"Remove or disconnect them first. To have them disconnected for good, run '{command}'."
+        if hands_over and may_have_peers(session):
+            hint += f"\n{ADVICE_FOR_COPIES}"
         raise DockerError(
             "\n".join(["attached containers would permanently lose their network:", *lines]),
             hint=hint,
@@ -269,7 +267,8 @@ def _check_running(router: OurContainer) -> None:
         raise RouterError(
             "cannot leave the cluster: the router is not running",
             hint="Run 'weave relaunch' and try again, to hand this host's addresses over to other hosts.\n"
-            "On a copy of another host, or to skip the handover: weave reset --force",
+            "Without a handover, those addresses stay unused until 'weave rmpeer' takes them over."
+            " To accept that, or on a copy of another host, run 'weave reset --force'.",
             code=Code.ROUTER_STOPPED,
         )
 

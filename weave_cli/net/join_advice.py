@@ -11,6 +11,8 @@ from typing import Final
 
 from weave_cli.net.only_networks import format_option
 
+#: Comes before any advice to reset this host.
+RESET_COST: Final = "A reset deletes this host's weave networks, addresses, options and secret."
 #: For another host, whose list is unknown here.
 TAKE_BACK: Final = "run 'weave reset' there and invite it again, with its --only-networks if it had any"
 
@@ -28,7 +30,7 @@ def advise_on_token(listed: Sequence[str]) -> str:
 
 def advise_on_launching(listed: Sequence[str]) -> str:
     """Return the steps with which this host starts over, as a clause that follows "run"."""
-    return f"'weave reset', then '{_format_launch(listed)}' with your other options"
+    return f"'weave reset', then '{_format_launch(listed)}' with --encrypt or --join, and your other options"
 
 
 def describe_revocation(listed: Sequence[str]) -> str:

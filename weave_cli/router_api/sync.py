@@ -149,6 +149,6 @@ class RouterClient:
             reason = getattr(error, "strerror", None) or describe_error(error)
             raise RouterUnreachableError(
                 f"cannot connect to the router at {self._address}: {reason}",
-                hint="Start it with 'weave launch --resume', or look for the cause with 'weave doctor'.",
+                hint="'weave doctor' shows the cause, and how to start the router.",
             ) from error
         return call.read(read_response(response.status_code, response.headers, response.content))

@@ -13,6 +13,7 @@ from weave_cli.base.names import BRIDGE, BRIDGE_VETH_PEER_PREFIX, BRIDGE_VETH_PR
 from weave_cli.cli.commands.bridge_type import find_bridge_type
 from weave_cli.cli.framework.session import root_session
 from weave_cli.deploy.router_call import call_router
+from weave_cli.deploy.start_advice import read_start_advice
 from weave_cli.deploy.stored_limit import refuse_if_limited
 from weave_cli.engine.client import open_docker
 from weave_cli.host.devices.veth import join_bridges
@@ -43,7 +44,7 @@ def attach_bridge(*, bridge: str | None) -> None:
             if find_bridge_type() is None:
                 raise HostError(
                     "Weave bridge not found. Please run 'weave launch' and try again",
-                    hint="If this host was launched before, add --resume to keep its options.",
+                    hint=read_start_advice(),
                     code=Code.BRIDGE_MISSING,
                 )
             join_bridges(f"{BRIDGE_VETH_PREFIX}{other}", f"{BRIDGE_VETH_PEER_PREFIX}{other}", other)

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Final
 
 from weave_cli.base.clock import read_steady
-from weave_cli.base.error_codes import ExitStatus, NoticeCode
+from weave_cli.base.error_codes import Code, ExitStatus, NoticeCode
 from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.host_port import parse_host_port, split_host_port
@@ -22,6 +22,7 @@ from weave_cli.cli.output.result import describe_error
 from weave_cli.deploy.router_call import call_router
 from weave_cli.deploy.status import read_report
 from weave_cli.net.addresses import normalize_ip, split_target
+from weave_cli.net.join_token import PREFIX as TOKEN_PREFIX
 from weave_cli.router_api.error_reasons import RequestRefusedError
 from weave_cli.router_api.sync import RouterClient
 
@@ -33,6 +34,13 @@ _POLL_S: Final = 0.5
 def connect(*, replace: bool, peers: tuple[str, ...]) -> None:
     if not peers and not replace:
         raise UsageError("connect needs at least one peer", hint="Usage: weave connect [--replace] PEER...")
+    if any(TOKEN_PREFIX in peer for peer in peers):  # the router would log it
+        raise UsageError(
+            "a token is not a peer",
+            hint="To join with it, run 'weave launch --join TOKEN', or 'weave relaunch --join TOKEN' if weave"
+            " is running.",
+            code=Code.BAD_TOKEN,
+        )
     _add_targets(peers, replace=replace)
     with suppress(RouterError):  # the targets are stored, even if the router stops now
         wait_for_result(RouterClient(read_settings().http_address), peers, get_output())

@@ -10,7 +10,7 @@ from typing import Final
 from weave_cli.attach.router_restore import registering_addresses
 from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.errors import START_HINT, RouterError
+from weave_cli.base.errors import RouterError
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.cli.framework.session import exclusive_session
@@ -18,6 +18,7 @@ from weave_cli.deploy import own_containers
 from weave_cli.deploy.observation import find_component
 from weave_cli.deploy.router_call import call_router
 from weave_cli.deploy.status import read_report
+from weave_cli.deploy.start_advice import read_start_advice
 from weave_cli.engine.client import Docker
 from weave_cli.host.system import systemd
 from weave_cli.router_api.endpoints import rejoin
@@ -49,7 +50,7 @@ def rejoin_mesh(client: Docker, settings: Settings, reporter: Reporter) -> None:
 def _restart_router(client: Docker, settings: Settings, reporter: Reporter) -> None:
     router = find_component(client, settings.router_container)
     if router is None:
-        raise RouterError("the router is not running", hint=START_HINT)
+        raise RouterError("the router is not running", hint=read_start_advice())
     reporter.progress("restarting the router")
     if router.is_service:
         systemd.control("restart", router.id)

@@ -17,8 +17,8 @@ from weave_cli.base.escaping import quote_argument
 from weave_cli.base.names import format_peer_name
 from weave_cli.base.reporter import Reporter
 from weave_cli.host.system.identity import derive_peer_name
-from weave_cli.lifecycle.membership.join import advise_on_open_ports, find_missing, resolve
-from weave_cli.net.join_advice import advise_on_joining, advise_on_token
+from weave_cli.lifecycle.membership.join import NO_UDP, advise_on_open_ports, find_missing, resolve
+from weave_cli.net.join_advice import RESET_COST, advise_on_joining, advise_on_token
 from weave_cli.router_api.report.connections import (
     find_failure,
     find_live_connections,
@@ -48,13 +48,14 @@ def wait_for_inviter(api: RouterClient, inviter: str, reporter: Reporter) -> Non
     """Wait until the router of a host that joins is connected. Raises RouterError."""
     reporter.progress(f"waiting for {inviter}")
     deadline = read_steady() + _JOIN_S
-    while reason := find_missing(report := api.read_report(), [resolve(inviter, 0)]).get(inviter):
+    while reason := find_missing(report := api.read_report(), [peer := resolve(inviter, 0)]).get(inviter):
         is_late = read_steady() >= deadline
         _check_failures(api, [*map(find_failure, report["Router"]["Connections"])], is_late=is_late)
         if is_late:
+            hint = "Check its TCP and UDP ports with 'weave doctor' there, then repeat this command."
             raise RouterError(
                 f"cannot connect to the inviter at {inviter}: {reason}",
-                hint="Check its TCP and UDP ports with 'weave doctor' there, then repeat this command.",
+                hint=_advise_on_udp(peer.port, "the inviter", "this host") if reason == NO_UDP else hint,
                 code=Code.JOIN_FAILED,
             )
         time.sleep(_POLL_S)
@@ -73,6 +74,12 @@ def wait_until_dialled(api: RouterClient, inviter: str, reporter: Reporter) -> N
         _check_failures(api, [*map(find_refusal, router.get("RefusedHosts", ()))], is_late=is_late)
         if is_late and router.get("NameConflicts"):
             raise describe_clone("a member")
+        if is_late and connection:
+            raise RouterError(
+                f"the inviter cannot connect to this host: {NO_UDP}",
+                hint=_advise_on_udp(router["Port"], "this host", "the inviter"),
+                code=Code.JOIN_FAILED,
+            )
         if is_late:
             raise RouterError(
                 "the inviter accepted the token, but the routers did not connect",
@@ -83,12 +90,19 @@ def wait_until_dialled(api: RouterClient, inviter: str, reporter: Reporter) -> N
         time.sleep(_POLL_S)
 
 
+def _advise_on_udp(port: int, listener: str, dialler: str) -> str:
+    return (
+        f"Open UDP ports {port} and {port + 1} in the firewalls of {listener} and its provider, and check"
+        f" that {dialler} may send to them. Then repeat this command."
+    )
+
+
 def _check_failures(api: RouterClient, failures: Sequence[Failure], *, is_late: bool) -> None:
     """Raise RouterError if the mesh refuses this host for a reason that needs the user's action."""
     if any(failure.code in _OTHER_RING and not failure.is_merging for failure in failures):
         raise RouterError(
             "this host has allocated addresses on its own or in another mesh, so it cannot join",
-            hint=f"Run {advise_on_joining(_read_list(api))}.",
+            hint=f"{RESET_COST} To join, run {advise_on_joining(_read_list(api))}.",
             code=Code.JOIN_FAILED,
         )
     if is_late and any(failure.code is FailureCode.NAME_CONFLICT for failure in failures):
@@ -128,14 +142,14 @@ def expect_reconnection(api: RouterClient, address: str, reporter: Reporter) -> 
     """
     remedy = (
         f"run 'weave connect {quote_argument(address)}' on the inviter."
-        f" If this host was revoked, run {advise_on_joining(_read_list(api))}."
+        f"\n{RESET_COST} If this host was revoked, run {advise_on_joining(_read_list(api))}."
     )
     _report(api, _wait(api, _RECONNECT_S, retries=True), remedy, reporter)
 
 
 def _report(api: RouterClient, state: _State, reason: str, reporter: Reporter) -> None:
     if state is _State.REVOKED:
-        hint = f"To join with this token, first run {advise_on_token(_read_list(api))}."
+        hint = f"{RESET_COST} To join with this token, first run {advise_on_token(_read_list(api))}."
         raise RouterError("this host is no longer a member", hint=hint, code=Code.OTHER_NETWORK)
     if state is _State.ALONE:
         warning = f"WARNING: this host is a member, but has reached no other host: {reason}"
@@ -147,7 +161,7 @@ def warn_if_revoked(api: RouterClient, reporter: Reporter) -> None:
         if _wait(api, _FIRST_ATTEMPT_S, retries=False) is _State.REVOKED:
             reporter.notice(
                 "WARNING: this host was revoked, or needs an invitation: the other hosts refuse it.\n"
-                f"To join again, run {advise_on_joining(_read_list(api))}.",
+                f"{RESET_COST} To join again, run {advise_on_joining(_read_list(api))}.",
                 NoticeCode.REVOKED,
             )
 

@@ -57,16 +57,19 @@ from weave_cli.lifecycle.membership import admission
 from weave_cli.lifecycle.membership.join_client import JoinClient
 from weave_cli.lifecycle.membership.overlay_warning import warn_without_overlay
 from weave_cli.lifecycle.membership.passwords import choose_password
-from weave_cli.net.join_advice import advise_on_joining, advise_on_token
+from weave_cli.net.join_advice import RESET_COST, advise_on_joining, advise_on_token
 from weave_cli.net.join_token import Token
 from weave_cli.router_api.sync import RouterClient
 
 _SECRET_SIZE: Final = 32
 #: That many bytes in Base64.
 _GENERATED: Final = re.compile(rb"[A-Za-z0-9+/]{43}=")
+_LEAVE: Final = f"{RESET_COST} To leave that mesh, run 'weave reset'."
 _WAY_BACK: Final = (
-    "To return to the mesh, run 'weave invite' on another member, and the printed command here.\n"
-    "To leave it, run 'weave reset'."
+    f"To return to the mesh, run 'weave invite' on another member, and the printed command here.\n{_LEAVE}"
+)
+TURN_ENCRYPTION_OFF: Final = (
+    "Without encryption, any host can join. To turn it off, run 'weave relaunch --unset password'."
 )
 
 
@@ -123,7 +126,7 @@ class Enrolment:
         if options.password == "" and old.password and keeps_stored and not (is_unset or options.encrypt):
             raise UsageError(
                 "--password is empty, but this host has a password",
-                hint="Omit it to keep the password. To turn encryption off: weave relaunch --unset password",
+                hint=f"Omit it to keep the password.\n{TURN_ENCRYPTION_OFF}",
                 code=Code.BAD_PASSWORD,
             )
         if password is None and not is_unset:
@@ -178,14 +181,14 @@ class Enrolment:
         if password is not None and _includes(password, old):
             self._reporter.notice(
                 f"WARNING: {loss}. It now admits all hosts that have the given password.\n"
-                f"If a host was ever revoked, run {joining}."
+                f"{RESET_COST} If a host was ever revoked, run {joining}."
             )
             return replace(new, password=password)
         new = replace(new, password=password or self._generate_secret(), peers=self._options.peers)
         self.starts_new_mesh = True
         self._reporter.notice(
             f"WARNING: {loss}. It now starts a new mesh with a secret that its former peers lack.\n"
-            f"To return to them instead, run {joining}.",
+            f"{RESET_COST} To return to them instead, run {joining}.",
             NoticeCode.OPTION_DROPPED,
         )
         return new
@@ -197,13 +200,14 @@ class Enrolment:
             steps = advise_on_token(list_only_networks(new))
             raise UsageError(
                 "this host already has the secret of another mesh, or was revoked",
-                hint=f"To join with this token, first run {steps}. To stay, run 'weave relaunch'.",
+                hint=f"To stay in its mesh, run 'weave relaunch'.\n"
+                f"{RESET_COST} To join with this token, first run {steps}.",
                 code=Code.OTHER_NETWORK,
             )
         if "--password" in self._options.unset:
             raise UsageError(
                 "a member of an encrypted mesh cannot run without its secret",
-                hint="To leave that mesh, run 'weave reset'.",
+                hint=_LEAVE,
                 code=Code.OTHER_NETWORK,
             )
         if self._token and self._token.addresses and not new.peers:  # it would not look for its mesh
@@ -220,7 +224,7 @@ class Enrolment:
         if not (is_launch and self._options.encrypt) or _GENERATED.fullmatch(old.password or b""):
             raise UsageError(
                 "this host has the secret of an encrypted mesh, which is not this password",
-                hint="Launch without a password, or leave that mesh with 'weave reset'.",
+                hint=f"Launch without a password.\n{_LEAVE}",
                 code=Code.OTHER_NETWORK,
             )
         warning = (

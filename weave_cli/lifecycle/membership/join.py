@@ -28,6 +28,8 @@ _POLL_S: Final = 0.2
 
 #: The label of the address range among the missing peers.
 _RING: Final = "the address range"
+#: Why a connection stays pending: the routers have met over TCP, but their heartbeats get no response.
+NO_UDP: Final = "TCP works, but UDP does not"
 
 
 class NotJoinedError(RouterError):
@@ -38,9 +40,12 @@ class NotJoinedError(RouterError):
 
     def __init__(self, missing: Mapping[str, str], limit_s: float) -> None:
         lines = "".join(f"\n  {label}: {reason}" for label, reason in missing.items())
+        hint = "It keeps trying; see 'weave status connections'. To stop it: 'weave stop'."
+        if NO_UDP in missing.values():
+            hint = f"Open the UDP ports in the firewalls of that host and its provider.\n{hint}"
         super().__init__(
             f"weave is running, but after {format_duration(limit_s)} these are still missing:{lines}",
-            hint="It keeps trying; see 'weave status connections'. To stop it: 'weave stop'.",
+            hint=hint,
         )
         self.missing = missing
 
@@ -129,6 +134,8 @@ def _find_obstacle(report: Report, peer: AwaitedPeer) -> _Obstacle | None:
             obstacles.pop(host, None)
         elif connection["State"] == "failed":
             obstacles[host] = _Obstacle(connection["Info"], is_permanent="RetrySeconds" not in connection)
+        elif connection["State"] == "pending":
+            obstacles[host] = _Obstacle(NO_UDP)
         else:
             obstacles[host] = _Obstacle(f"{connection['State']} {connection['Info']}".strip())
     return next(iter(obstacles.values()), None)

@@ -22,7 +22,7 @@ from weave_cli.deploy.stored_limit import read_only_networks
 from weave_cli.lifecycle.membership.join import advise_on_open_ports
 from weave_cli.lifecycle.membership.join_listener import JoinListener
 from weave_cli.net.host_keys import SEED_SIZE, HostKey
-from weave_cli.net.join_advice import advise_on_token
+from weave_cli.net.join_advice import RESET_COST, advise_on_token
 from weave_cli.net.join_messages import (
     BUSY,
     MAX_JOIN_RESPONSE,
@@ -126,8 +126,8 @@ class JoinClient:
             message = f"this host's clock is {skew} the inviter's; correct the wrong one: {SET_CLOCK}"
             raise WeaveError(message, code=Code.CLOCK_SKEW)
         if refusal == Refusal.NOT_MEMBER:
-            message = f"this host is no longer a member; first run {advise_on_token(read_only_networks())}"
-            raise WeaveError(message, code=Code.OTHER_NETWORK)
+            hint = f"{RESET_COST} To join with this token, first run {advise_on_token(read_only_networks())}."
+            raise WeaveError("this host is no longer a member", hint=hint, code=Code.OTHER_NETWORK)
         if refusal is not None:
             message, code = _REFUSALS.get(refusal, _REFUSALS[Refusal.UNKNOWN])
             raise WeaveError(message, code=code)

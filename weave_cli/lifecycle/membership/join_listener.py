@@ -105,7 +105,7 @@ def _listen(host: str | None, port: int) -> socket.socket:
     except OSError as error:
         message = f"cannot wait for the inviter on TCP port {port}: {describe_bind_error('tcp', port, error)}"
         if error.errno == errno.EADDRINUSE:
-            hint = "Stop that program. If it is weave, run 'weave stop', then 'weave launch' with this token."
+            hint = "Stop that program. If it is weave, run 'weave stop', then 'weave launch --join TOKEN'."
             raise HostError(message, hint=hint, code=Code.PORT_IN_USE) from error
         hint = "Check that --host is an address of this host."
         raise HostError(message, hint=hint, code=Code.BAD_ADDRESS) from error
