@@ -1,4 +1,4 @@
-"""Installing, updating and repairing weave with pipx, as the manual describes it."""
+"""Installing, updating and repairing weave with pipx and uv, as the manual describes it."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from tests.lab.hosts import Lab, LabHost
 from tests.packaging.hosts import REPOSITORY, SLOW_S, prepare_host
 
 _ENVIRONMENT = "/opt/pipx/venvs/weave-cli"
+_AS_USER = "HOME=/nonexistent setpriv --reuid=1000 --regid=1000 --groups=docker"
 
 
 def _download_wheels(lab: Lab) -> Path:
@@ -24,11 +25,15 @@ def _download_wheels(lab: Lab) -> Path:
     return wheels
 
 
+def _copy_repository(host: LabHost) -> None:
+    host.run(f"mkdir /root/copy && cd {REPOSITORY} && git ls-files -z | xargs -0 cp --parents -t /root/copy")
+
+
 def _install(host: LabHost, wheels: Path) -> None:
     """Install from a copy of the repository, which then moves to /root/moved."""
     (install,) = re.findall(r"^.*pipx install \.$", (REPOSITORY / "README.md").read_text(), re.MULTILINE)
     host.run("cat >/etc/pip.conf", stdin=f"[install]\nno-index = true\nfind-links = {wheels}\n")
-    host.run(f"mkdir /root/copy && cd {REPOSITORY} && git ls-files -z | xargs -0 cp --parents -t /root/copy")
+    _copy_repository(host)
     host.run(f"cd /root/copy && {install}", timeout=SLOW_S)
     host.run("mv /root/copy /root/moved")
 
@@ -69,7 +74,7 @@ def test_the_manual_works_from_installation_to_repair(lab: Lab) -> None:
     for host in hosts.values():
         _install(host, wheels)
 
-    users = {"host1": "", "host2": "HOME=/nonexistent setpriv --reuid=1000 --regid=1000 --groups=docker"}
+    users = {"host1": "", "host2": _AS_USER}
     for name, command in demo.example(hosts["host1"].ip):
         demo.run_and_echo(hosts[name], f"{users[name]} sh -c {shlex.quote(command)}")
     _check_update(hosts["host1"])
@@ -77,3 +82,29 @@ def test_the_manual_works_from_installation_to_repair(lab: Lab) -> None:
     hosts["host1"].run("docker rm -f foo")
     for name, host in hosts.items():
         host.run(f"{users[name]} weave reset")
+
+
+@pytest.mark.timeout(1800)
+def test_the_manual_works_with_uv(lab: Lab) -> None:
+    wheels = _download_wheels(lab)
+    host = prepare_host(lab, 1)
+    host.run(f"cp {Path(sys.executable).with_name('uv')} /usr/local/bin/ && mkdir /etc/uv")
+    host.run("cat >/etc/uv/uv.toml", stdin=f'no-index = true\nfind-links = ["{wheels}"]\n')
+    _copy_repository(host)
+    section = (REPOSITORY / "docs/guides/install.md").read_text().partition("## With uv\n")[2]
+    variables, install = section.split("```")[1].strip().splitlines()
+
+    host.run(f"{variables}; cd /root/copy && {install}", timeout=SLOW_S)
+    host.run("weave launch --encrypt", timeout=SLOW_S)
+    host.run(f"{_AS_USER} weave status && docker run --rm --net=weave busybox true")
+
+    modules = "/opt/uv/tools/weave-cli/lib/*/site-packages"
+    host.run(f"sed -i '$a # outdated' {modules}/idna/core.py")
+    host.run("echo '# upgraded' >>/root/copy/weave_cli/__init__.py")
+    host.run(f"{variables}; cd /root/copy && {install}", timeout=SLOW_S)
+    assert "# outdated" not in host.run(f"cat {modules}/idna/core.py")
+    assert "# upgraded" in host.run(f"cat {modules}/weave_cli/__init__.py")
+    host.run("weave relaunch", timeout=SLOW_S)
+
+    host.run(f"weave reset && {variables} && uv tool uninstall weave-cli")
+    host.run("test ! -L /usr/local/bin/weave")

@@ -238,8 +238,9 @@ def test_missing_router_is_reported_like_the_original_script(
     assert root.run(line.split()) == status
     output = capsys.readouterr()
     assert output.out.strip() == ""
-    first, hint = output.err.splitlines()
-    assert (first, hint.startswith(("Start it with", "See 'docker logs"))) == (message, True)
+    first, hint, *_ = output.err.splitlines()
+    assert first == message
+    assert hint.startswith(("Start it with", "See 'docker logs") if state else "To start a new mesh")
     assert root.run(["-o", "json", *line.split()]) == status
     _assert_code(capsys, code)
 

@@ -1,4 +1,4 @@
-"""No advice removes a working installation. tests/packaging runs the same advice with a real pipx."""
+"""No advice removes a working installation. tests/packaging runs the same advice with pipx and uv."""
 
 import re
 import subprocess
@@ -28,3 +28,22 @@ def test_the_repair_removes_only_a_broken_installation(tmp_path, program, kept):
     subprocess.run(["sh", "-c", line], cwd=tmp_path, check=True)
 
     assert {path.name for path in environments if path.exists()} == kept | {"other"}
+
+
+@pytest.mark.parametrize(("reset_status", "run"), [(0, ["pipx uninstall", "docker rmi"]), (1, [])])
+def test_the_uninstall_block_stops_if_the_reset_is_refused(reset_status, run):
+    section = (_ROOT / "docs/guides/install.md").read_text().partition("## Uninstall\n")[2]
+    programs = f"""
+        weave() {{ return {reset_status}; }}
+        pipx() {{ echo "pipx $1"; }}
+        docker() {{ echo "docker $1"; }}
+    """
+    result = subprocess.run(
+        ["bash"], input=programs + section.split("```")[1], capture_output=True, text=True
+    )
+    assert result.stdout.splitlines() == run
+
+
+def test_no_command_passes_options_to_pip():
+    """pipx may use uv instead of pip, which refuses them."""
+    assert "--pip-args" not in _GUIDE

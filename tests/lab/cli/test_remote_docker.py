@@ -72,7 +72,7 @@ def test_every_command_acts_on_the_remote_host(behind_tls: tuple[LabHost, LabHos
     result = host2.sh(f"{remote_env} weave status", timeout=120)
     assert (result.status, result.stdout) == (1, "\n\n")
     assert result.stderr.startswith("Building image weave-cli:")
-    assert "Have you launched it?\nStart it with 'weave launch --resume'" in result.stderr
+    assert "Have you launched it?\nTo start a new mesh, run 'weave launch --encrypt'" in result.stderr
     with inspected(host1) as seen:
         assert (
             host2.run(

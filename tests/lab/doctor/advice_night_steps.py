@@ -135,7 +135,7 @@ def reset_by_force_and_uninstall(scene: Scene) -> None:
     host = scene.host
     refusal = host.sh("weave reset").stderr
     assert "would permanently lose their network" in refusal and "scratch" in refusal
-    host.run(refusal.partition("or disconnect them: ")[2].splitlines()[0], timeout=LIMIT_S)
+    host.run(refusal.partition("for good, run '")[2].partition("'")[0], timeout=LIMIT_S)
     (removal,) = re.findall(r"(?m)^docker rmi .*", (ROOT / "docs/guides/install.md").read_text())
     host.run(f"docker save -o /tmp/image weave-cli && {removal}", timeout=LIMIT_S)
     repositories = host.run("docker images --format '{{.Repository}}'").split()

@@ -11,7 +11,15 @@ from tests.lab.hosts import LabHost
 from tests.lab.operations import at_once
 from tests.lab.queries import find_pid
 
-_COMMANDS: Final = ("status", "status connections", "status -o json", "doctor", "doctor -o json")
+_COMMANDS: Final = (
+    "status",
+    "status connections",
+    "status -o json",
+    "dns-args",
+    "docker-bridge-ip",
+    "doctor",
+    "doctor -o json",
+)
 #: Less than the timeout of other requests to the router.
 _PATIENCE_S: Final = 40
 

@@ -108,7 +108,7 @@ def test_a_host_that_ran_alone_is_told_to_reset(two_hosts):
     two.run("weave launch-router && weave expose", timeout=120)
     before = read_config(two)
     failed = two.sh(f"weave relaunch --join {one.run('weave invite -q')}", timeout=120)
-    assert failed.status == 1 and "Run 'weave reset' here" in failed.stderr, failed
+    assert failed.status == 1 and "run 'weave reset' here" in failed.stderr, failed
     assert read_config(two) == before and not report(two)["Router"]["Encryption"]
     two.run(f"weave reset --keep-config && weave relaunch --join {one.run('weave invite -q')}", timeout=120)
     two.run("weave reset --keep-config && weave relaunch", timeout=120)

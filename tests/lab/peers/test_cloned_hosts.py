@@ -80,8 +80,8 @@ def test_reset_of_a_copy_while_the_original_is_off(lab: Lab, follows_advice: boo
         until(lambda: "kept" in copy.run("docker ps"), 120, "the copy runs its container")
         wait_for_connections(copy, 1, timeout=120)
         refusal = copy.sh("weave reset").stderr
-        assert "hands this host's addresses over" in refusal
-        safe = refusal.strip().rpartition(": ")[2]
+        assert "On a copy of another host, first run 'weave stop-router'" in refusal
+        safe = "weave stop-router && weave reset --force"
         result = copy.sh(safe if follows_advice else "weave reset --force", timeout=180)
         assert (
             result.status == 0 and ("run 'weave rejoin' on the original" in result.stderr) != follows_advice

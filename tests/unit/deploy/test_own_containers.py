@@ -1,10 +1,12 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
-from tests.fakes.docker_engine import FakeEngine
+from tests.fakes.docker_engine import FakeEngine, refusal
+from weave_cli.base.errors import DockerError
 from weave_cli.deploy import own_containers
 from weave_cli.deploy.extra_options import ExtraOptions
 from weave_cli.deploy.specs import ContainerSpec, Mount
@@ -62,3 +64,28 @@ def test_selinux_is_disabled_unless_the_user_sets_it(
     own_containers.create_container(engine.client, replace(_SPEC, sees_host=sees_host, extra=extra))
     host_config = engine.containers["weave"].host_config
     assert [*host_config["security_opt"], *host_config.get("SecurityOpt", ())] == expected
+
+
+_READ_ONLY = "error while creating mount source path '/var/lib/weave-discovery': read-only file system"
+_SNAP = {"OperatingSystem": "Ubuntu Core 24"}
+
+
+@pytest.mark.parametrize(
+    ("info", "reason", "names_snap"),
+    [(_SNAP, _READ_ONLY, True), (_SNAP, "no space left on device", False), ({}, _READ_ONLY, False)],
+)
+def test_only_a_failed_mount_on_a_snap_is_blamed_on_it(info, reason, names_snap):
+    engine = FakeEngine(info=info, start_errors=[reason])
+    container_id = own_containers.create_container(engine.client, _SPEC)
+    with pytest.raises(DockerError, match=reason) as caught:
+        own_containers.start_container(engine.client, container_id, name="weave")
+    assert ("Docker is a snap" in str(caught.value.hint)) == names_snap
+
+
+def test_container_is_removed_if_docker_cannot_write_its_password(monkeypatch):
+    engine = FakeEngine(info=_SNAP)
+    monkeypatch.setattr(own_containers, "write_file", Mock(side_effect=refusal(_READ_ONLY)))
+    with pytest.raises(DockerError, match="read-only file system") as caught:
+        own_containers.create_container(engine.client, replace(_SPEC, password=b"secret"))
+    assert "Docker is a snap" in caught.value.hint
+    assert engine.containers == {}

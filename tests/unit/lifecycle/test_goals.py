@@ -227,7 +227,10 @@ def test_a_move_starts_only_the_daemons_that_were_running_or_enabled(running, as
 
 @pytest.mark.parametrize(
     ("stored", "message", "command"),
-    [({}, "is stopped", "weave launch --resume"), ({"daemons": {}}, "never launched", "weave launch")],
+    [
+        ({}, "is stopped", "weave launch --resume"),
+        ({"daemons": {}}, "never launched", "weave launch --encrypt"),
+    ],
 )
 def test_services_are_installed_only_for_an_existing_router(stored, message, command):
     with pytest.raises(HostError, match=message) as raised:

@@ -224,9 +224,10 @@ def test_reset_refuses_while_containers_are_attached_and_names_them_by_network(
         apply(plan_reset, engine, settings, force=False)
     assert caught.value.code == Code.CONTAINERS_ATTACHED
     assert caught.value.message.splitlines()[1:] == ["  network weave: web", "  network red: db (stopped)"]
-    assert "hands this host's addresses over" in str(caught.value.hint)
-    assert str(caught.value.hint).endswith("weave stop-router && weave reset --force")
-    assert (api.asked, engine.calls) == ([], [])
+    remedy, for_copies = caught.value.hint.splitlines()
+    assert remedy.endswith("disconnected for good, run 'weave reset --force'.")
+    assert for_copies.startswith("On a copy of another host, first run 'weave stop-router'")
+    assert (api.asked, engine.calls) == ([("GET /report", "")], [])
     reporter = apply(plan_reset, engine, settings, force=True)
     assert reporter.notices == [
         "Disconnected from network weave: web.",
@@ -243,7 +244,7 @@ def test_refusal_mentions_no_handover_if_there_would_be_none(engine, settings, s
     engine.add_network("weave", "weavemesh", {"abc": "web"})
     with pytest.raises(DockerError) as caught:
         apply(plan_reset, engine, settings, force=False, keep_config=keep_config)
-    assert "hand" not in caught.value.hint
+    assert "copy" not in caught.value.hint
 
 
 def test_reset_continues_after_a_docker_restart(

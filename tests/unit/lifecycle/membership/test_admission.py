@@ -36,3 +36,13 @@ def test_member_that_one_host_refuses_is_connected_through_another():
 
 def test_launch_does_not_wait_for_a_pending_connection_without_a_refusal():
     assert reconnect([CLOSED, PENDING]) == []
+
+
+@pytest.mark.parametrize(("connections", "has_tcp"), [([PENDING], True), ([], False)])
+def test_host_that_is_dialled_says_whether_tcp_works(monkeypatch, connections, has_tcp):
+    monkeypatch.setattr(admission, "_JOIN_S", 0)
+    api = Mock(read_report=lambda: {"Router": {"Connections": connections, "Port": 7000}})
+    with pytest.raises(RouterError) as caught:
+        admission.wait_until_dialled(api, PENDING["Peer"]["Name"], Mock())
+    assert ("TCP works, but UDP does not" in caught.value.message) == has_tcp
+    assert "UDP ports 7000 and 7001 in the firewalls of this host and its provider" in caught.value.hint

@@ -68,7 +68,7 @@ def test_inbound_peer_counts_with_any_port() -> None:
         ),
         (_report(), _at("10.0.0.2", port=7000), "not tried yet"),
         (_report(), _at(), "its name cannot be resolved"),
-        (_report(pending=True), _at("10.0.0.2"), "pending none   7a:42:00:00:00:02(host2)"),
+        (_report(pending=True), _at("10.0.0.2"), "TCP works, but UDP does not"),
     ],
 )
 def test_missing_peers_have_a_reason(report: Report, peer: AwaitedPeer, reason: str) -> None:
@@ -115,9 +115,10 @@ def test_timeout_names_peer_and_reason(api: CannedRouterApi) -> None:
         _wait(api, "10.0.0.2", "10.0.0.3", limit_s=0.3)
     assert str(caught.value) == (
         "weave is running, but after 0.3s these are still missing:\n"
-        "  10.0.0.2: pending none   7a:42:00:00:00:02(host2)\n"
+        "  10.0.0.2: TCP works, but UDP does not\n"
         "  10.0.0.3: not tried yet"
     )
+    assert "UDP ports in the firewalls of that host and its provider" in caught.value.hint
     assert caught.value.exit_status == 4
 
 
