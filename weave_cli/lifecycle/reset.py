@@ -38,7 +38,12 @@ from weave_cli.engine.facts import OurContainer, RunningContainer, read_row_name
 from weave_cli.host.devices.guest import find_guest_ports, read_guest
 from weave_cli.host.system.discovery_directory import list_discovery_directory, remove_discovery_directory
 from weave_cli.lifecycle.foreign import report_left_alone
-from weave_cli.lifecycle.handover import ADVICE_FOR_COPIES, Handover, may_have_peers, warn_about_stopped_router
+from weave_cli.lifecycle.handover import (
+    ADVICE_FOR_COPIES,
+    Handover,
+    may_have_peers,
+    warn_about_stopped_router,
+)
 from weave_cli.lifecycle.operations import host, storage
 from weave_cli.lifecycle.operations.gateway_bridge import list_gateway_removal, restore_gateway_bridge
 from weave_cli.lifecycle.operations.swarm_plugin import (

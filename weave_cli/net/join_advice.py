@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from weave_cli.base.escaping import quote_argument
 from weave_cli.net.only_networks import format_option
 
 #: Comes before any advice to reset this host.
@@ -31,6 +32,16 @@ def advise_on_token(listed: Sequence[str]) -> str:
 def advise_on_launching(listed: Sequence[str]) -> str:
     """Return the steps with which this host starts over, as a clause that follows "run"."""
     return f"'weave reset', then '{_format_launch(listed)}' with --encrypt or --join, and your other options"
+
+
+def advise_on_reinstalled_inviter(address: str) -> str:
+    """Return the steps for a member whose token comes from a server that has started a mesh of its own."""
+    return (
+        "If the token is from a server that was reinstalled, keep this host as it is. Revoking the old server"
+        " also locks out its backups. To replace it, run 'weave revoke OLDNAME' here ('weave status members'"
+        " shows the name), 'weave reset' there, and then"
+        f" 'weave invite --dial {quote_argument(address)}' here."
+    )
 
 
 def describe_revocation(listed: Sequence[str]) -> str:

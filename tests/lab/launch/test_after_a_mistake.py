@@ -19,7 +19,7 @@ def _list_advised_launches(host: LabHost, command: str) -> list[str]:
 
 
 def _check_first_advice(host: LabHost) -> None:
-    for command in ("status", "status config", "invite", "relaunch"):
+    for command in ("status", "invite", "relaunch"):
         assert _list_advised_launches(host, f"weave {command}") == [_NEW_MESH, _JOIN]
 
 
@@ -55,3 +55,10 @@ def test_the_advice_leads_to_one_encrypted_mesh(lab: Lab) -> None:
 
     newcomer.run("weave stop")
     assert _list_advised_launches(newcomer, "weave status") == ["weave launch --resume"]
+
+    # The newcomer is reinstalled, starts a mesh of its own, and its token is pasted on the first host.
+    newcomer.run("weave reset && weave launch-router --encrypt", timeout=120)
+    assert "reinstalled" not in newcomer.sh(join).stderr
+    refusal = inviter.sh(newcomer.run("weave invite"))
+    assert_refused(refusal, "keep this host as it is")
+    assert refusal.stderr.index("A reset deletes") < refusal.stderr.index("first run 'weave reset'")

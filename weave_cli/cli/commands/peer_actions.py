@@ -24,6 +24,7 @@ from weave_cli.deploy.status import read_report
 from weave_cli.net.addresses import normalize_ip, split_target
 from weave_cli.net.join_token import PREFIX as TOKEN_PREFIX
 from weave_cli.router_api.error_reasons import RequestRefusedError
+from weave_cli.router_api.report.reinstalled_hosts import find_takeover_hint
 from weave_cli.router_api.sync import RouterClient
 
 #: The plugin checks the host's /etc/hosts every 2 s and copies changes for the router.
@@ -97,6 +98,8 @@ def rmpeer(*, peers: tuple[str, ...], dry_run: bool) -> int:
         try:
             message, count = call_router(partial(RouterClient.take_over, peer=peer), settings)
         except RouterError as error:
+            with suppress(RouterError):
+                error.hint = find_takeover_hint(read_report(settings)["Router"], peer) or error.hint
             output.fail(error)
             statuses.append(ExitStatus.FAILURE)
             takeovers.append({"peer": peer, "message": None, "error": describe_error(error)})

@@ -17,8 +17,8 @@ from weave_cli.cli.framework.session import exclusive_session
 from weave_cli.deploy import own_containers
 from weave_cli.deploy.observation import find_component
 from weave_cli.deploy.router_call import call_router
-from weave_cli.deploy.status import read_report
 from weave_cli.deploy.start_advice import read_start_advice
+from weave_cli.deploy.status import read_report
 from weave_cli.engine.client import Docker
 from weave_cli.host.system import systemd
 from weave_cli.router_api.endpoints import rejoin

@@ -23,6 +23,7 @@ from typing import Any, Final
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import StoreError, UsageError, WeaveError
 from weave_cli.base.host_files import on_host
+from weave_cli.base.host_port import host_of
 from weave_cli.base.names import format_peer_name, parse_peer_name
 from weave_cli.base.password_file import split_passwords
 from weave_cli.base.reporter import Reporter
@@ -57,7 +58,12 @@ from weave_cli.lifecycle.membership import admission
 from weave_cli.lifecycle.membership.join_client import JoinClient
 from weave_cli.lifecycle.membership.overlay_warning import warn_without_overlay
 from weave_cli.lifecycle.membership.passwords import choose_password
-from weave_cli.net.join_advice import RESET_COST, advise_on_joining, advise_on_token
+from weave_cli.net.join_advice import (
+    RESET_COST,
+    advise_on_joining,
+    advise_on_reinstalled_inviter,
+    advise_on_token,
+)
 from weave_cli.net.join_token import Token
 from weave_cli.router_api.sync import RouterClient
 
@@ -197,11 +203,9 @@ class Enrolment:
         self, old: HostConfig, new: HostConfig, password: bytes | None, *, is_launch: bool
     ) -> HostConfig:
         if self._token is not None and not self.is_member():
-            steps = advise_on_token(list_only_networks(new))
             raise UsageError(
                 "this host already has the secret of another mesh, or was revoked",
-                hint=f"To stay in its mesh, run 'weave relaunch'.\n"
-                f"{RESET_COST} To join with this token, first run {steps}.",
+                hint=self._advise_on_other_mesh(self._token, new),
                 code=Code.OTHER_NETWORK,
             )
         if "--password" in self._options.unset:
@@ -232,6 +236,15 @@ class Enrolment:
         )
         self._reporter.notice(warning, NoticeCode.OPTION_DROPPED)
         return replace(new, password=password)
+
+    def _advise_on_other_mesh(self, token: Token, config: HostConfig) -> str:
+        """Put the remedy that keeps this host's mesh first."""
+        stay = "To stay in its mesh, run 'weave relaunch'."
+        has_other_members = len(self._read_members().get("trusted", ())) > 1
+        if has_other_members and token.addresses:
+            stay += f"\n{advise_on_reinstalled_inviter(host_of(token.addresses[0]))}"
+        steps = advise_on_token(list_only_networks(config))
+        return f"{stay}\n{RESET_COST} To join with this token, first run {steps}."
 
     def check_stored_password(self, config: HostConfig) -> None:
         """Refuse an edited or restored file with which a member's router would discard its key."""
