@@ -39,12 +39,16 @@ def test_pruned_networks_come_back_with_their_stopped_containers(launched_host, 
     host.run(f"{RUN} --name fixed --net=weave {settings} {SLEEP}")
     host.run(f"{RUN} --name second $(weave dns-args) {SLEEP}")
     host.run(f"docker network connect {'--gw-priority=7' if is_recent else ''} weave second")
+    if is_recent:  # older engines have one MAC address for each container
+        networks = "--net=name=weave --net=name=works,mac-address=02:00:00:00:00:22"
+        host.run(f"{RUN} --name both {networks} {SLEEP} && docker stop both")
     host.run("docker run --name by-id --net=$(docker network inspect -f '{{.Id}}' weave) busybox true")
     since = host.run("docker stop fixed second >/dev/null && date +%s.%N")
 
     assert {"weave", "works"} <= set(host.run("docker network prune -f").split())
     log = f"docker logs --since {since} weaveplugin 2>&1 | grep -E 'connected container|can no longer start'"
-    until(lambda: len(host.run(log).splitlines()) == 3, 60, "the plugin has handled those that ran")
+    expected = 5 if is_recent else 3
+    until(lambda: len(host.run(log).splitlines()) == expected, 60, "the plugin has handled those that ran")
     until(lambda: read_networks(host) == before, 60, "both networks are there again")
     host.run("docker start created fixed second")
     assert address(host, "created") and address(host, "fixed") == "10.32.77.8"
@@ -55,6 +59,7 @@ def test_pruned_networks_come_back_with_their_stopped_containers(launched_host, 
     # Since version 25, Docker looks for the ID at each start.
     assert (host.sh("docker start by-id").status != 0) == is_recent
     if is_recent:
+        assert "02:00:00:00:00:22" in host.run("docker start both && docker exec both ip -o link")
         assert "by-id can no longer start: it was created with the ID of network weave" in host.run(log)
         assert "by-id refers to the ID of an earlier network weave" in host.sh("weave doctor").stdout
 
