@@ -7,6 +7,7 @@ from typing import Final
 
 import pytest
 
+from tests.advice import decided
 from tests.lab.checks import assert_refused, until
 from tests.lab.discovery.discovery_client import (
     directory,
@@ -162,11 +163,11 @@ def test_mounted_directory_survives_services_and_a_reboot(spare_host: LabHost) -
     host.run("rm -r /var/lib/weave-discovery")
     host.run(find_fix(host, "has no socket in"), timeout=180)
     host.run("weave network create old && weave discovery enable old && weave network rm old")
-    host.run(find_fix(host, "which was removed"))
+    host.run(decided(find_fix(host, "which was removed")))
     mount = f"--mount type=bind,src={directory('weave')},dst=/discovery,readonly"
     start(host, "proxy", f"--net=weave --restart=always {mount}")
     host.run("weave discovery disable weave")
-    host.run(find_fix(host, "but discovery is not enabled"))
+    host.run(decided(find_fix(host, "but discovery is not enabled")))
     host.run("weave install-service", timeout=180)
     until(is_served, 60, "the service listens in the mounted directory")
     host.power_off()

@@ -5,11 +5,13 @@ from contextlib import nullcontext
 
 import pytest
 
+from tests.advice import decided
 from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.reporter import FakeReporter
 from weave_cli.base.settings import read_settings
 from weave_cli.cli import root
 from weave_cli.cli.commands import discovery_actions
+from weave_cli.cli.doctor.checks.discovery import check_mounts
 from weave_cli.router_api.discovery import DEFAULT_PREFIXES
 
 
@@ -22,6 +24,7 @@ def served(api, heard_signals, monkeypatch):
         "labelPrefixes": list(DEFAULT_PREFIXES),
         "listening": True,
         "ready": True,
+        "containers": 0,
         "missingHosts": [],
         "omittedContainers": [],
     }
@@ -61,3 +64,25 @@ def test_dropped_prefixes_are_named_with_the_command_that_restores_them(served, 
     assert root.run(command.split()) == 0
     out, err = capsys.readouterr()
     assert "traefik.* caddy* prometheus* homepage.*" in out and not err
+
+
+@pytest.mark.parametrize(("network_id", "is_warned"), [("name:weave", False), ("key:former", True)])
+def test_the_list_warns_of_a_network_that_was_created_again(
+    served, api, monkeypatch, capsys, network_id, is_warned
+):
+    api.answers["GET /discovery"] = (200, json.dumps([served | {"networkId": network_id}]))
+    monkeypatch.setattr(discovery_actions, "open_docker", lambda _: FakeEngine().client)
+    assert root.run(["discovery", "ls"]) == 0
+    assert ("Fix: weave discovery enable weave" in capsys.readouterr().err) == is_warned
+
+
+def test_the_list_needs_no_access_to_docker(served, capsys):
+    assert root.run(["discovery", "ls"]) == 0
+    out, err = capsys.readouterr()
+    assert served["directory"] in out and not err
+
+
+def test_doctor_advises_real_names_as_the_guides_do():
+    row = {"Names": ["/traefik"], "Mounts": [{"Source": "/var/lib/weave-discovery/edge"}]}
+    (finding,) = check_mounts(row, enabled=[])
+    assert decided(str(finding.fix)) == "weave discovery enable --real-names edge"
