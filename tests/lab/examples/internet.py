@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import ssl
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Final
@@ -13,6 +14,7 @@ from tests.lab.hosts import LabHost
 from tests.lab.needs import CACHE
 
 _ROOT: Final = CACHE / "pebble"
+_AUTHORITY: Final = "acme.example.com"
 _PEBBLE: Final = {
     "listenAddress": ":14000",
     "managementListenAddress": "127.0.0.1:15000",
@@ -20,13 +22,15 @@ _PEBBLE: Final = {
     "privateKey": "/tmp/acme.key",
     "httpPort": 80,
     "tlsPort": 443,
+    # Traefik can be made to renew each minute what expires within 20 minutes.
+    "certificateValidityPeriod": 19 * 60,
 }
 
 
 class Internet:
     def __init__(self, host: LabHost) -> None:
         self.host = host
-        self.directory_url = f"https://{host.ip}:14000/dir"
+        self.directory_url = f"https://{_AUTHORITY}:14000/dir"
 
     def serve_names(self, addresses: Mapping[str, str], *clients: LabHost) -> None:
         """Start the name server, and make these hosts use it."""
@@ -34,7 +38,7 @@ class Internet:
         options = " ".join(f"-{name}=" for name in unused)
         self.host.run(f"{_ROOT}/usr/bin/pebble-challtestsrv -dns01 :53 {options} >/tmp/dns.log 2>&1 &")
         until(lambda: self.host.run("ss -Hltn sport 8055"), 60, "the name server listens")
-        for name, address in addresses.items():
+        for name, address in {**addresses, _AUTHORITY: self.host.ip}.items():
             record = json.dumps({"host": name, "addresses": [address]})
             self.host.run("curl -sSf -d @- 127.0.0.1:8055/add-a", stdin=record)
         for host in (self.host, *clients):
@@ -44,12 +48,13 @@ class Internet:
         """Start the ACME server, and return the certificate that its clients must trust."""
         self.host.run(
             "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=acme"
-            f" -addext subjectAltName=IP:{self.host.ip} -keyout /tmp/acme.key -out /tmp/acme.pem"
+            f" -addext subjectAltName=DNS:{_AUTHORITY} -keyout /tmp/acme.key -out /tmp/acme.pem"
         )
         self.host.outside("/tmp/pebble.json").write_text(json.dumps({"pebble": _PEBBLE}))
-        # By default, pebble delays validations and rejects valid requests at random.
+        # By default, pebble delays or skips validations, and rejects valid requests at random.
         self.host.run(
-            f"PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 {_ROOT}/usr/bin/pebble -config /tmp/pebble.json"
+            "PEBBLE_VA_NOSLEEP=1 PEBBLE_AUTHZREUSE=0 PEBBLE_WFE_NONCEREJECT=0"
+            f" {_ROOT}/usr/bin/pebble -config /tmp/pebble.json"
             f" -dnsserver {self.host.ip}:53 >/tmp/pebble.log 2>&1 & echo $! >/tmp/pebble.pid"
         )
         fetch_root = "curl -sSfk https://127.0.0.1:15000/roots/0 | tee /tmp/root.pem"
@@ -58,6 +63,20 @@ class Internet:
 
     def stop_authority(self) -> None:
         self.host.run("kill -KILL $(cat /tmp/pebble.pid)")
+
+    def disconnect_clients(self) -> None:
+        """Close the ACME server's connections, so that its clients must look up its name again."""
+        connections = "-Ht state established sport 14000"
+        self.host.run(f"ss --kill {connections}")
+        assert not self.host.run(f"ss {connections}")
+
+    def read_issue_time(self, site: str) -> float:
+        """When the certificate that a site presents was issued, in Unix seconds."""
+        start = self.host.run(
+            f"openssl s_client -connect {site}:443 -CAfile /tmp/root.pem -verify_return_error </dev/null"
+            " | openssl x509 -noout -startdate"
+        )
+        return ssl.cert_time_to_seconds(start.removeprefix("notBefore="))
 
     def count_accounts(self) -> int:
         """How many accounts the ACME server has registered."""

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import json
 import re
 import shutil
 import socket
+import time
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Final
@@ -13,23 +13,30 @@ from typing import Final
 import pytest
 
 from tests.advice import covers
-from tests.lab import conda_forge
 from tests.lab.checks import until
-from tests.lab.compose import compose_plugin, shop_images
+from tests.lab.compose import compose_plugin
 from tests.lab.compose.shop import DOCS
 from tests.lab.doctor.diagnosis import find_fix
-from tests.lab.examples import https_variants, intrusions
-from tests.lab.examples.https_project import PASSWORD, PROJECT, in_project, replace_in_file
+from tests.lab.examples import https_labels, https_variants, intrusions
+from tests.lab.examples.https_project import (
+    GUIDE,
+    PASSWORD,
+    PROJECT,
+    check_sites,
+    follow_guide,
+    in_project,
+    prepare_server,
+    replace_in_file,
+    start_existing_project,
+)
 from tests.lab.examples.internet import Internet, internet_beside
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.isolation_probes import Namespace
 from tests.lab.nat import translating
-from tests.lab.needs import CACHE
-from tests.lab.operations import list_problems, networks
+from tests.lab.operations import list_problems
 from tests.lab.peers.health import wait_until_ok
 from tests.lab.queries import enter, find_pid
 
-_GUIDE: Final = (DOCS / "guides/https.md").read_text()
 _BLOG: Final = "/var/lib/blog"
 #: Longer than Traefik's default `readTimeout` of 60 s.
 _UPLOAD_S: Final = 65
@@ -44,7 +51,8 @@ def test_a_server_publishes_a_site_at_home_and_reaches_nothing_else(
     with translating(lab) as hide, internet_beside(server) as internet:
         hide(home, server)
         home.at_boot = lambda _: hide(home, server)
-        sites = {f"{name}.example.com": server.ip for name in ("app", "admin", "blog-app", "blog-admin")}
+        names = ("app", "admin", "blog-app", "blog-admin", *https_labels.SITES)
+        sites = {f"{name}.example.com": server.ip for name in names}
         internet.serve_names(sites | intrusions.TRUE_ADDRESSES, server, home)
         prepare_server(server, internet)
         start_existing_project(home)
@@ -59,6 +67,7 @@ def test_a_server_publishes_a_site_at_home_and_reaches_nothing_else(
             check_password_and_redirection(internet)
             check_broadcasts_stay_in_project(home)
             check_second_project(internet, server, home)
+            https_labels.check_real_project(internet, server, home)
             assert internet.count_accounts() == 1, "the restarted Traefik has kept its account"
             https_variants.check_tcp_and_udp(internet, server, home)
             https_variants.check_nginx_and_full_name(internet, server, home)
@@ -67,57 +76,10 @@ def test_a_server_publishes_a_site_at_home_and_reaches_nothing_else(
             assert upload.result() == f"received {_UPLOAD_S}"
         assert find_pid(home, "photos-db-1") == database
 
+        check_renewal_without_weave(internet, server)
         check_sites_return(internet, server, home)
         check_server_reaches_nothing_else(internet, server, home)
         check_edge_with_isolation(internet, server, home)
-
-
-def prepare_server(server: LabHost, internet: Internet) -> None:
-    """Point Traefik at the ACME server. It is mounted into a small image, because importing it takes long."""
-    compose_plugin.install(server)
-    shutil.copytree(DOCS / "examples/https/server", server.outside(PROJECT))
-    shop_images.load(server, "busybox:1.37")  # it has the dynamic loader
-    server.run("docker tag busybox:1.37 traefik:3.7")
-    server.outside(f"{PROJECT}/acme.pem").write_text(internet.start_authority())
-    program = conda_forge.prepare("traefik=3", CACHE / "traefik-3/traefik")
-    acme = "--certificatesresolvers.letsencrypt.acme"
-    service = {
-        "volumes": [f"{program}:/traefik:ro", "./acme.pem:/acme.pem:ro"],
-        "entrypoint": [
-            "/traefik",
-            "--global.checknewversion=false",
-            f"{acme}.caserver={internet.directory_url}",
-            f"{acme}.cacertificates=/acme.pem",
-            f"{acme}.keytype=EC256",  # each RSA key would take seconds
-        ],
-    }
-    override = json.dumps({"services": {"traefik": service}})
-    server.outside(f"{PROJECT}/compose.override.yaml").write_text(override)
-
-
-def start_existing_project(home: LabHost) -> None:
-    compose_plugin.install(home)
-    home.run(f"docker tag busybox busybox:1.37 && mkdir {PROJECT}")
-    shutil.copy(DOCS / "examples/https/home/compose.yaml", home.outside(PROJECT))
-    in_project(home, "docker compose up -d")
-
-
-def follow_guide(server: LabHost, home: LabHost) -> None:
-    shutil.copy(DOCS / "examples/https/home/compose.override.yaml", home.outside(PROJECT))
-    output = ""
-    for prompt, command in re.findall(r"^(server|home)\$ (.+)$", _GUIDE, re.MULTILINE):
-        token = "".join(re.findall(r"weave1_\w+", output))
-        output = in_project(server if prompt == "server" else home, command.replace("weave1_...", token))
-        if token:
-            until(lambda: "edge" in networks(home), 60, "home has the network")
-
-
-def check_sites(internet: Internet) -> None:
-    visits = re.findall(r"^laptop\$ (.+)\n(.+)$", _GUIDE, re.MULTILINE)
-    assert len(visits) == 2
-    for command, page in visits:
-        visit = partial(internet.visit, command, stdin=f"{PASSWORD}\n")
-        until(lambda visit=visit, page=page: visit() == page, 180, f"{command} prints {page}")
 
 
 def check_password_and_redirection(internet: Internet) -> None:
@@ -156,7 +118,9 @@ def check_second_project(internet: Internet, server: LabHost, home: LabHost) -> 
     labels = f"{_BLOG}/compose.override.yaml"
     for prefix in ("http.routers.", "http.services.", "Host(`"):
         replace_in_file(home, labels, prefix, f"{prefix}blog-")
-    in_project(home, """echo "LOGIN='bob:$(openssl passwd -apr1)'" >.env && docker compose up -d""", _BLOG)
+    in_project(
+        home, """echo "EDGE_LOGIN='bob:$(openssl passwd -apr1)'" >.env && docker compose up -d""", _BLOG
+    )
     find_fix(server, "define the same Traefik middleware photos-login differently")
     until(lambda: "404" in internet.visit("curl https://admin.example.com"), 60, "Traefik drops the route")
 
@@ -166,6 +130,14 @@ def check_second_project(internet: Internet, server: LabHost, home: LabHost) -> 
     until(lambda: visit() == "admin", 180, "the second project has a certificate and its own password")
     check_sites(internet)
     in_project(home, "docker compose down", _BLOG)
+
+
+def check_renewal_without_weave(internet: Internet, server: LabHost) -> None:
+    server.run("weave stop", timeout=120)
+    internet.disconnect_clients()
+    stopped = time.time()
+    until(lambda: internet.read_issue_time("app.example.com") > stopped, 180, "the certificate is renewed")
+    server.run("weave launch --resume", timeout=180)
 
 
 def check_sites_return(internet: Internet, server: LabHost, home: LabHost) -> None:
@@ -208,10 +180,14 @@ def check_edge_with_isolation(internet: Internet, server: LabHost, home: LabHost
     """With Traefik as a hub, the sites work after edge was created again with --isolate-containers."""
     in_project(home, "docker rm -f client && docker compose down")
     in_project(server, "docker rm -f intruder && docker compose down")
-    (create,) = re.findall(r"^server\$ (weave network create .+)$", _GUIDE, re.MULTILINE)
-    server.run(f"weave network rm edge && {create} --isolate-containers", timeout=120)
+    (create,) = re.findall(r"^server\$ (weave network create .+)$", GUIDE, re.MULTILINE)
+    created = server.sh(f"weave network rm edge && {create} --isolate-containers", timeout=120)
+    warning = "WARNING: network edge was created again"
+    assert warning in created.stderr
+    assert warning in server.sh("weave discovery ls").stderr
     home.run("weave network wait edge", timeout=120)
     server.run(find_fix(server, "network edge was created again"))
+    assert warning not in server.sh("weave discovery ls").stderr
     replace_in_file(server, f"{PROJECT}/compose.yaml", "# driver_opts", "driver_opts")
     for host in (server, home):
         in_project(host, "docker compose up -d")

@@ -13,7 +13,7 @@ services:
       traefik.http.routers.admin.rule: Host(`admin.example.com`)
       traefik.http.services.admin.loadbalancer.server.port: "8000"
       traefik.http.routers.admin.middlewares: photos-login
-      traefik.http.middlewares.photos-login.basicauth.users: ${LOGIN:?set it in .env}
+      traefik.http.middlewares.photos-login.basicauth.users: ${EDGE_LOGIN:?set it in .env}
 networks:
   edge:
     external: true
