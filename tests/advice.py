@@ -1,4 +1,4 @@
-"""Lets a test declare whose fixes it follows. tests/surface/test_fixes.py reads the declarations."""
+"""Finds the command in a fix, for tests that show that a remedy works."""
 
 from __future__ import annotations
 
@@ -24,10 +24,15 @@ def decided(fix: object, containing: str = "") -> str:
 
     fix: a `Fix`, or a `mend`. Of several decisions, this takes the first whose text has `containing`.
     """
-    comments = re.split(r"(?:^|  )# ", str(fix))[1:]
+    comments = re.split(r"(?:^|  )#\)? ", str(fix))[1:]
     decisions = [comment for comment in comments if ", run: " in comment and containing in comment]
     assert decisions, f"no such decision in: {fix}"
     return decisions[0].partition(", run: ")[2]
+
+
+def accepted(fix: object) -> str:
+    """Return a fix of either kind as a line that acts: as it is, or else its first decision."""
+    return decided(fix) if str(fix).startswith("#") else str(fix)
 
 
 def fill_in(fix: str, address: str) -> str:

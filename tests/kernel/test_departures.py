@@ -8,6 +8,7 @@ from collections.abc import Callable
 
 import pytest
 
+from tests.advice import decided
 from tests.kernel import members
 from tests.kernel.diagnosis import doctor, read, status, wait_for_link, wait_until_healthy
 from tests.kernel.homes import Home
@@ -68,7 +69,9 @@ def test_a_named_peer_that_left_is_no_problem_and_may_return(router: Callable[..
     for other in (two, one):
         other.start("--resume")
     wait_until_healthy(one, two)
-    assert f"weave forget {first.host.address}:6783" in [finding.fix for finding in doctor(two)]
+    assert f"weave forget {first.host.address}:6783" in [
+        decided(finding.fix) for finding in doctor(two) if finding.code == "connections.left"
+    ]
 
     wipe(first)
     first.start()

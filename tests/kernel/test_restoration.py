@@ -17,6 +17,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.advice import decided
 from tests.kernel.diagnosis import read, status
 from tests.kernel.inventory import is_present, list_items
 from tests.kernel.namespaces import call_in
@@ -200,7 +201,7 @@ def test_what_operators_add_or_may_remove_is_left_alone(home):
     _start(home, _LIMITED)
     eventually(lambda: f"tc filters are missing on {_HUB}" in status(home), home.log)
     (finding,) = _diagnose(home)
-    assert "replace the qdisc ingress" in finding.fix and _read_programs(home, _HUB) == ["", ""]
+    assert "replace the qdisc ingress" in str(finding.fix) and _read_programs(home, _HUB) == ["", ""]
     run(f"tc qdisc del dev {_HUB} ingress")
     eventually(lambda: status(home).startswith("OK"), home.log)
     assert _diagnose(home) == []
@@ -221,7 +222,7 @@ def test_a_port_is_reported_while_it_is_detached_or_its_role_is_unknown(home):
     run(f"tc qdisc del dev {_HUB} clsact")
     eventually(lambda: f"tc filters are missing on {_HUB}" in status(home), home.log)
     (finding,) = _diagnose(home)
-    assert "restart the container" in finding.fix and _read_programs(home, _HUB) == ["", ""]
+    assert "restart the container" in str(finding.fix) and _read_programs(home, _HUB) == ["", ""]
 
 
 def test_ports_that_an_operator_has_moved_or_retired_are_no_problem(home):
@@ -248,7 +249,7 @@ def test_ports_that_an_operator_has_moved_or_retired_are_no_problem(home):
 
     detach("vethweblown")
     (finding,) = _diagnose(home)
-    run(finding.fix.partition("apart: ")[2])
+    run(decided(finding.fix, "apart"))
     wait_until_healthy()
 
 

@@ -75,7 +75,7 @@ def test_wrong_clock_is_reported_on_every_host(router: Callable[..., Router]) ->
     for report in reports:
         findings = list(check_daemons(CheckContext(settings=read_settings({}), report=report)))
         assert "daemons.unreachable-owner" in [finding.code for finding in findings]
-        assert not [finding for finding in findings if "rmpeer" in finding.fix]
+        assert not [finding for finding in findings if "rmpeer" in str(finding.fix)]
     for other in (host1, host2):
         status, text = other.ask("DELETE", "/peer/host3")
         assert status == 400 and "its addresses may be in use" in text

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.advice import decided
 from tests.kernel.firewall_setup import BACKENDS
 from weave_cli.cli.doctor.checks.gateway import _check_own_address
 from weave_cli.host.changes import open_firewall_events, take_snapshot, wait_for_change
@@ -101,8 +102,8 @@ def test_the_gateway_bridge_needs_an_address_in_each_enabled_subnet(has_ipv6: bo
         network = {"EnableIPv6": has_ipv6, "IPAM": {"Config": pools}}
         _run("ip link add docker_gwbridge type bridge")
         (finding,) = _check_own_address(network)
-        assert ("fd00:5::1/64" in finding.fix) == has_ipv6
-        _run(finding.fix)
+        assert ("fd00:5::1/64" in str(finding.fix)) == has_ipv6
+        _run(decided(finding.fix))
         assert not list(_check_own_address(network))
 
     call_in_new_namespace(check)

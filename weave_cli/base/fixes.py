@@ -14,6 +14,7 @@ Join fixes with `+`, the gentlest first. `str` returns the line for a shell.
 from __future__ import annotations
 
 import re
+import shlex
 from dataclasses import dataclass
 from enum import Enum
 from typing import Final, NamedTuple
@@ -111,7 +112,7 @@ def paste(command: Safe, *arguments: str) -> Fix:
 def allow_traffic(*commands: str) -> Fix:
     """Add firewall rules for weave's own ports or devices. Only cli/doctor/firewall_fixes.py calls this."""
     for command in commands:
-        if not _FIREWALL_RULE.fullmatch(command):
+        if not _FIREWALL_RULE.fullmatch(command) or _has_operator(command):
             raise ValueError(f"not a command that adds a firewall rule: {command}")
     return Fix(tuple(map(escape_line, commands)), ())
 
@@ -141,6 +142,13 @@ def offer(fix: Fix, cost: str) -> Fix:
 def advise(text: str) -> Fix:
     """Return a remark, or a remedy that the user carries out by hand."""
     return Fix((), (Comment(_to_line(text)),)) if text else NO_FIX
+
+
+def _has_operator(command: str) -> bool:
+    """Whether the line goes on after its first command. A quoted name may contain any character."""
+    words = shlex.shlex(command, punctuation_chars=True, posix=True)
+    words.whitespace_split = True
+    return any(word in (";", "&", "&&", "|", "||", ">", ">>", "(") for word in words)
 
 
 def _to_line(text: str) -> str:

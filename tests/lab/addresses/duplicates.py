@@ -8,12 +8,14 @@ from collections.abc import Iterable, Sequence
 from itertools import combinations
 from typing import Final, NamedTuple
 
+from tests.advice import accepted
 from tests.lab.addresses.consistency import Endpoint, Host
 from tests.lab.addresses.crashes import attempt
 from tests.lab.addresses.random_steps import Step
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 from tests.placements import Placement, PlacementHistory
+from weave_cli.base.fixes import RUN
 
 _REPORT_S: Final = 90.0
 
@@ -106,13 +108,14 @@ def resolve_duplicate(duplicate: Duplicate, hosts: Iterable[LabHost]) -> None:
     for host in involved:
         until(lambda: _shows(host, duplicate.address), _REPORT_S, f"{host.name} shows {duplicate}")  # noqa: B023
     fixes = [(host, _find_fix(host, duplicate.address)) for host in involved]
-    assert any(fix.startswith("#") for _, fix in fixes), f"no container may keep {duplicate.address}: {fixes}"
-    for host, fix in fixes:
-        attempt(host, fix, timeout=_REPORT_S)
+    acting = [(host, fix) for host, fix in fixes if RUN in fix or not fix.startswith("#")]
+    assert len(acting) < len(fixes), f"no container may keep {duplicate.address}: {fixes}"
+    for host, fix in acting:
+        attempt(host, accepted(fix), timeout=_REPORT_S)
 
 
 def _find_fix(host: LabHost, address: str) -> str:
-    """Doctor's fix, which is a comment on the host whose container keeps the address."""
+    """Doctor's fix, which has no command on the host whose container keeps the address."""
     findings = json.loads(attempt(host, "weave doctor -o json", timeout=120).stdout)["data"]["findings"]
     fixes = [
         row["mend"] for row in findings if row["verdict"] == "failure" and address in row["seen"].split()

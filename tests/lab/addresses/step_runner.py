@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from itertools import chain
 from typing import Any, Final
 
+from tests.advice import accepted
 from tests.lab.addresses.consistency import EVENTUAL, IMMEDIATE, Fault, Host, find_faults
 from tests.lab.addresses.crashes import CrashError, attempt, check_no_crash, require
 from tests.lab.addresses.duplicates import DuplicateJudge, describe_reports, resolve_duplicate
@@ -496,8 +497,8 @@ class Runner:
 
     def _follow_advice(self, host: LabHost, output: str) -> None:
         """Run the commands that weave suggested for giving containers new addresses."""
-        for command in re.findall(r"another one: (.+)", output):
-            attempt(host, command)
+        for fix in re.findall(r"another one: (.+)", output):
+            attempt(host, accepted(fix))
 
     def _join(self, host: LabHost) -> str:
         """Launch weave with an invitation, and return its output."""

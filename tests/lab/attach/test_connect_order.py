@@ -7,6 +7,7 @@ from typing import Final
 
 import pytest
 
+from tests.advice import decided
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import LabHost
 from tests.lab.operations import address, report, wait_for_connections
@@ -47,10 +48,9 @@ def test_hosts_connect_in_any_order(three_hosts: tuple[LabHost, LabHost, LabHost
     refused = three.sh("weave connect $HOST1")
     assert refused.status == 0 and "cannot be merged" in refused.stderr, refused
     assert "this one has 3 addresses in use, and the other has 2" in refused.stderr, refused
-    assert {row["mend"].partition(",")[0] for row in _list_problems(three)} == {
-        "# on each host of the other mesh"
-    }
-    (fix,) = {row["mend"] for row in _list_problems(one)}
+    assert all(decided(row["mend"], "On each host of the other mesh") for row in _list_problems(three))
+    assert _list_problems(three)
+    (fix,) = {decided(row["mend"], "On each host of this mesh") for row in _list_problems(one)}
     assert fix.startswith("weave reset"), fix
     one.run(f"docker rm -f db && {fix}", timeout=_LIMIT_S)
     two.run(f"docker rm -f web && {fix}", timeout=_LIMIT_S)

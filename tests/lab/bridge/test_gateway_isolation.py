@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.advice import covers
+from tests.advice import decided
 from tests.lab.bridge.engine_config import inspect_gateway, wait_for_plugin
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.dns.probes import list_findings
@@ -30,7 +30,6 @@ def launch_beside_guests(host, *, filters_bridges):
     start(host, "other")
 
 
-@covers("gateway.isolation")
 @pytest.mark.acts("add rules for `docker_gwbridge`")
 @pytest.mark.guarantees("IP packets to another container on `docker_gwbridge`")
 def test_weave_isolates_the_containers_of_a_host_that_filters_no_bridge(spare_host):
@@ -64,7 +63,6 @@ def test_weave_isolates_the_containers_of_a_host_that_filters_no_bridge(spare_ho
     assert "weave" not in run_nft(host, "list tables")
 
 
-@covers("gateway.guests")
 @pytest.mark.refrains("add rules for `docker_gwbridge`")
 @pytest.mark.guarantees("IP packets to another container on `docker_gwbridge`")
 def test_docker_isolates_the_containers_of_a_host_that_filters_all_bridges(spare_host):
@@ -85,7 +83,7 @@ def test_docker_isolates_the_containers_of_a_host_that_filters_all_bridges(spare
     assert "the firewall cuts off the guests on br0" in output
     (finding,) = list_findings(host, "gateway.guests")
     assert finding["verdict"] == "note" and finding["mend"] in output
-    host.run(finding["mend"])
+    host.run(decided(finding["mend"]))
     assert guests_connect(host)
     assert not list_findings(host, "gateway.guests")
     host.run("weave stop", timeout=120)

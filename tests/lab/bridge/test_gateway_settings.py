@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.advice import covers
+from tests.advice import decided
 from tests.lab.bridge.engine_config import (
     BINDING,
     MTU,
@@ -70,7 +70,6 @@ def test_the_bridge_has_the_hosts_settings_also_after_a_prune(lab, spare_host):
 
 
 @pytest.mark.night
-@covers("gateway.settings")
 def test_a_bridge_in_use_is_reported_with_a_fix(spare_host):
     host = spare_host
     host.run("weave launch", timeout=200)
@@ -83,7 +82,7 @@ def test_a_bridge_in_use_is_reported_with_a_fix(spare_host):
     finding = diagnose(host)
     assert finding["verdict"] == "warning"
     assert finding["seen"].endswith("affects holder, once (8004/tcp), web (8002/tcp)")
-    host.run(finding["mend"], timeout=200)
+    host.run(decided(finding["mend"]), timeout=200)
     assert [find_listeners(host, port) for port in (8002, 8003, 8004)] == ["loopback", "public", "loopback"]
     wait_for_ping(host, "guest", "other")
     wait_for_ping(host, "holder", "$HOST1")
@@ -143,7 +142,7 @@ def test_the_bridge_of_a_swarm_is_left_alone(spare_host):
     assert "lacks the setting host_binding_ipv4=127.0.0.1" in host.run("weave launch 2>&1", timeout=200)
     serve(host, "web", "-p 8002:80")
     assert (inspect_gateway(host)["Id"], find_listeners(host, 8002)) == (old["Id"], "public")
-    host.run(diagnose(host)["mend"], timeout=400)
+    host.run(decided(diagnose(host)["mend"]), timeout=400)
     assert find_listeners(host, 8002) == "loopback"
     until(lambda: "ingress-sbox" in inspect_gateway(host)["Containers"], 30, "the routing mesh is back")
 
@@ -166,7 +165,7 @@ def test_the_operators_bridge_is_reported_but_not_replaced(lab, spare_host, engi
     find_listeners(host, 8002)
     finding = diagnose(host)
     assert (finding["verdict"], finding["why"]) == ("warning", "large downloads can hang")
-    host.run(finding["mend"], timeout=120)
+    host.run(decided(finding["mend"]), timeout=120)
     assert host.run(_READ_MTU) == ("1400" if engine == "28.5" else "1450")
     assert diagnose(host) is None
     host.run("weave reset --force", timeout=120)

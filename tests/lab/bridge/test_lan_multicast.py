@@ -4,7 +4,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.advice import covers
 from tests.lab.bridge.multicast_hosts import find_network, inside, start
 from tests.lab.checks import until
 from tests.lab.dns.probes import list_findings
@@ -23,7 +22,6 @@ def apply_fix(host, container):
     assert not list_findings(host, "containers.multicast")
 
 
-@covers("containers.multicast: instead of the LAN")
 @pytest.mark.night
 def test_fallback_route_yields_to_the_lan(launched_host):
     host = launched_host
@@ -52,7 +50,6 @@ def test_fallback_route_yields_to_the_lan(launched_host):
 
 
 @pytest.mark.night
-@covers("containers.multicast: route is missing")
 def test_lan_keeps_its_multicast_when_docker_restarts(host):
     """As a service, the plugin is called before Docker serves its API."""
     joined = {"assistant": ("shop", "lan"), "neighbour": ("shop",), "unrelated": ("blog",)}

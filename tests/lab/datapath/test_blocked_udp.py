@@ -72,7 +72,7 @@ def test_no_new_attempt_to_connect_hides_it(lab, two_hosts):
                 *check_connections(state["Router"], mtu=None, underlay_mtu=0),
                 *check_absent_hosts(state),
             ]
-            if not _is_cut_off(state) or not any("open UDP" in finding.fix for finding in findings):
+            if not _is_cut_off(state) or not any("open UDP" in str(finding.fix) for finding in findings):
                 lapses.append((host.name, list_hosts(state), findings))
         return time.monotonic() > deadline
 

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.advice import decided
 from tests.lab.checks import assert_refused, until, wait_for_ping
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.ipv6 import start6, wait_for_download
@@ -100,7 +101,9 @@ def test_the_gateway_bridge_gets_ipv6_when_that_is_safe(lab: Lab, dual_stack: Tw
     assert "eth0 would ignore router advertisements; containers use it" in output
     assert host.run(_HAS_IPV6) == "false"
     assert [problem.split(":")[0] for problem in list_problems(host, "gateway")] == ["gateway.ipv6"]
-    host.run(output.partition("To change it: ")[2].splitlines()[0], timeout=120)
+    fix = output.partition("To change it: ")[2].splitlines()[0]
+    host.run(decided(fix, "accept advertisements"))
+    host.run(decided(fix, "recreates docker_gwbridge"), timeout=120)
     assert "proto ra" in host.run("ip -6 route show default")
     host.run("docker exec old true && docker rm -f old")
     check_external_ipv6(lab, host, client)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.advice import covers
+from tests.advice import decided
 from tests.lab.checks import until
 from tests.lab.datapath.traffic import Endpoint, check_sizes, check_sizes_from_host, find_endpoint
 from tests.lab.datapath.vpn import learn_path, narrow_tunnel
@@ -83,7 +83,6 @@ def test_containers_follow_when_a_host_with_a_smaller_mtu_joins_and_leaves(lab, 
 
 
 @pytest.mark.night
-@covers("connections.kept-mtu", "connections.held-mtu")
 def test_jumbo_hosts_keep_their_traffic_during_a_visit_and_get_their_mtu_back(lab, three_hosts):
     with_proxy, without, visitor = three_hosts
     for host, mtu in zip(three_hosts, (9001, 9001, 1450), strict=True):
@@ -105,7 +104,7 @@ def test_jumbo_hosts_keep_their_traffic_during_a_visit_and_get_their_mtu_back(la
     check_sizes(two, _start(without, "newer"))
     for host in three_hosts:
         assert "PROBLEMS" in _show_status(host)
-    without.run(find_fix(without, "keep an MTU of 8951"), timeout=_LIMIT_S)
+    without.run(decided(find_fix(without, "keep an MTU of 8951")), timeout=_LIMIT_S)
     _wait_for_mesh(three_hosts, 1400)
     _wait_for_container(with_proxy, "one", 1400)
     _wait_for_container(without, "two", 1400)
@@ -125,7 +124,7 @@ def test_jumbo_hosts_keep_their_traffic_during_a_visit_and_get_their_mtu_back(la
     until(lambda: report(without)["Router"]["Mtu"]["Wanted"] == 8951, _LIMIT_S, "the visitor is forgotten")
     check_sizes(_start(without, "newest"), two)
     _wait_for_mesh((with_proxy, without), 1400)
-    without.run(find_fix(without, "hold the MTU of all hosts at 1400"), timeout=_LIMIT_S)
+    without.run(decided(find_fix(without, "hold the MTU of all hosts at 1400")), timeout=_LIMIT_S)
     _wait_for_mesh((with_proxy, without), 8951)
     for container, mtu in (("one", 8951), ("new", 8951), ("capped", 1400)):
         _wait_for_container(with_proxy, container, mtu)
@@ -135,15 +134,14 @@ def test_jumbo_hosts_keep_their_traffic_during_a_visit_and_get_their_mtu_back(la
 
 
 @pytest.mark.night
-@covers("connections.mtu-mismatch")
 def test_an_explicit_mtu_wins_and_a_mismatch_is_named(lab, two_hosts):
     first, second = two_hosts
     lab.set_mtu(second, 1450)
     _launch(first, variables="WEAVE_MTU=1420")
     _launch(second, "$HOST1")
     fix = find_fix(first, "this host has WEAVE_MTU=1420, but host2 has an MTU of 1400")
-    assert "on host1" in find_fix(second, "this host has an MTU of 1400, but host1 has WEAVE_MTU=1420")
-    first.run(fix, timeout=_LIMIT_S)
+    assert "On host1" in find_fix(second, "this host has an MTU of 1400, but host1 has WEAVE_MTU=1420")
+    first.run(decided(fix), timeout=_LIMIT_S)
     _wait_for_mesh(two_hosts, 1400)
     assert not list_problems(first, "connections")
     first.run("WEAVE_MTU=1300 weave relaunch", timeout=_LIMIT_S)
@@ -184,7 +182,6 @@ def test_a_narrow_host_does_not_disturb_the_containers_of_a_host_without_a_proxy
 
 
 @pytest.mark.night
-@covers("containers.small-mtu")
 def test_status_shows_containers_that_an_explicit_mtu_has_left_behind(host):
     _launch(host, "--proxy=false", "WEAVE_MTU=1350")
     _start(host, "web", "weave")

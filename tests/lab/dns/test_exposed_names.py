@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.advice import covers
+from tests.advice import decided
 from tests.lab.checks import until
 from tests.lab.daemons import AVAHI, SYSTEMCTL, install_daemons, start_avahi, start_resolved
 from tests.lab.dns.probes import assert_relaunch_loses_no_query, list_findings
@@ -33,7 +33,6 @@ def look_up(host: LabHost, name: str) -> str:
 
 
 @pytest.mark.night
-@covers("expose.names: does not resolve")
 def test_host_resolves_names_through_dnsmasq_and_a_relaunch(hosts: tuple[LabHost, LabHost]) -> None:
     one, two = hosts
     start_resolved(one)
@@ -55,7 +54,7 @@ def test_host_resolves_names_through_dnsmasq_and_a_relaunch(hosts: tuple[LabHost
     assert not look_up(one, _NAME)
     (finding,) = list_findings(one, "expose.names")
     assert finding["verdict"] == "warning", finding
-    one.run(f"{SYSTEMCTL} {finding['mend']}")
+    one.run(f"{SYSTEMCTL} {decided(finding['mend'])}")
     assert look_up(one, _NAME) == _ADDRESS
     assert [finding["verdict"] for finding in list_findings(one, "expose.names")] == ["ok"]
 

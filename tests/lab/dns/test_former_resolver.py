@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.advice import covers
+from tests.advice import decided
 from tests.lab.checks import until
 from tests.lab.daemons import install_daemons
 from tests.lab.dns.filtering_resolver import BLOCKED, start_filter
@@ -20,7 +20,6 @@ _RECORD = "/etc/docker/weave-dns-default.json"
 _WWW = "192.0.2.9"
 
 
-@covers("dns.upstream: but does not forward there")
 def test_containers_keep_their_resolver(spare_host):
     host = spare_host
     install_daemons(host)
@@ -67,7 +66,7 @@ def test_containers_keep_their_resolver(spare_host):
     findings = {finding["code"]: finding for finding in list_findings(host, "dns")}
     assert findings["dns.lan"]["seen"].endswith(": camera, stopped")
     assert findings["dns.lan"]["verdict"] == findings["dns.upstream"]["verdict"] == "note"
-    assert "restart" not in host.run(f"{findings['dns.upstream']['mend']} 2>&1")
+    assert "restart" not in host.run(f"{decided(findings['dns.upstream']['mend'])} 2>&1")
     assert look_up(host, "outside", "ads.example.com") == {BLOCKED}
     assert not list_findings(host, "dns.upstream")
 

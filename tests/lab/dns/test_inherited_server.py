@@ -4,17 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from tests.advice import covers
+from tests.advice import decided
 from tests.lab.checks import resolves, until
 from tests.lab.doctor.diagnosis import diagnose, find_fix
 
 _PHRASE = "asks weaveDNS from the host's address"
 #: Lab hosts have no systemd, so the test restarts Docker itself.
-_RESTART = " && systemctl restart docker  # once weave is back: "
+_RESTART = " && systemctl restart docker"
 
 
 @pytest.mark.night
-@covers("dns.inherited")
 def test_doctor_reports_the_containers_and_its_fix_makes_their_names_resolve(spare_pair) -> None:
     one, two = spare_pair
     one.run("weave launch")
@@ -30,10 +29,8 @@ def test_doctor_reports_the_containers_and_its_fix_makes_their_names_resolve(spa
     assert resolves(one, "app", "db.shop") is None
     assert resolves(one, "app", "db.shop.weave.local") == "10.48.0.7"
 
-    enable, restart_containers = find_fix(one, _PHRASE).split(_RESTART)
-    assert restart_containers == "docker restart app"
-    one.run(enable)
+    one.run(decided(find_fix(one, _PHRASE)).removesuffix(_RESTART))
     one.restart_engine()
-    until(lambda: one.run(restart_containers), 60, "weave is back")
+    until(lambda: one.run("docker restart app"), 60, "weave is back")
     until(lambda: resolves(one, "app", "db") == "10.48.0.7", 60, "the name resolves")
     assert _PHRASE not in str(diagnose(one))

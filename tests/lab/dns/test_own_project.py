@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.advice import decided
 from tests.lab.checks import until
 from tests.lab.compose import compose_plugin
 from tests.lab.dns.probes import list_findings
@@ -71,7 +72,7 @@ def test_a_running_client_never_gets_a_project_that_had_the_name_beside_its_own(
 
     wait_for_answer(one, _APP, "redis", run_redis("store", "up -d"))
     run_redis("store", "down")
-    one.run(finding["mend"].rpartition(": ")[2])
+    one.run(decided(finding["mend"]))
     wait_for_answer(one, _APP, "redis", foreign)
     two.run("rm $DOCKER_CONFIG/cli-plugins/docker-compose")
 

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import NamedTuple
 
+from tests.advice import accepted
 from tests.lab.checks import until
 from tests.lab.doctor.diagnosis import LIMIT_S, diagnose
 from tests.lab.hosts import Lab, LabHost
@@ -77,7 +78,7 @@ def list_fixes(host: LabHost, *codes: str) -> list[str]:
 
 def paste(host: LabHost, *codes: str) -> None:
     for fix in list_fixes(host, *codes):
-        host.run(fix, timeout=LIMIT_S)
+        host.run(accepted(fix), timeout=LIMIT_S)
 
 
 def admits_stranger(host: LabHost) -> bool:

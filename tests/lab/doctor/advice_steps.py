@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 
-from tests.advice import decided
+from tests.advice import accepted, decided
 from tests.lab.checks import assert_refused, until
 from tests.lab.doctor.advice_scene import (
     STRANGER,
@@ -134,8 +134,8 @@ def remove_leftovers(scene: Scene) -> None:
         "daemons.swarm-plugin",
     )
     for fix in list_fixes(host, *codes):
-        # A comment states a condition, which holds here. This host has no swarm to launch a plugin for.
-        host.run(re.sub(r"^# [^:]*: | && weave launch-plugin.*", "", fix))
+        # This host has no swarm to launch a plugin for.
+        host.run(decided(fix).partition(" && weave launch-plugin")[0])
     left = host.run("ip -o address; ip -o link; docker ps -a; docker plugin ls")
     assert not re.findall(f"169.254.7.7|vethwepl9999999|datapath|interrupted|{SWARM_DRIVER}", left)
 
@@ -186,9 +186,7 @@ def replace_a_local_network(scene: Scene) -> None:
     _, host, peer = scene
     peer.run("weave network create proxy")
     (advice,) = list_fixes(host, "networks.name-taken")
-    warning, _, command = advice.partition(f"run on {host.name}: ")
-    assert "deletes its settings, and lets other hosts reach" in warning
-    host.run(command, timeout=LIMIT_S)
+    host.run(decided(advice, "deletes its settings, and lets other hosts reach"), timeout=LIMIT_S)
     assert host.run("docker network inspect -f '{{.Driver}}' proxy") == "weave"
 
 
@@ -198,14 +196,14 @@ def restart_containers(scene: Scene) -> None:
         host.run(f"ip link set {find_port(host, name)} nomaster")
     fixes = list_fixes(host, "devices.detached")
     assert len(fixes) == 2
-    host.run("\n".join(("set -e", *fixes)), timeout=LIMIT_S)
+    host.run("\n".join(("set -e", *map(accepted, fixes))), timeout=LIMIT_S)
 
 
 def recreate_the_default_network(scene: Scene) -> None:
     host = scene.host
     output = host.run("weave relaunch --no-multicast-route 2>&1", timeout=LIMIT_S)
     fix = output.partition("To change it: ")[2].splitlines()[0]
-    assert "was recreated" in host.run(f"exec 2>&1; {fix}", timeout=LIMIT_S)
+    assert "was recreated" in host.run(f"exec 2>&1; {decided(fix)}", timeout=LIMIT_S)
 
 
 def recreate_the_gateway_bridge(scene: Scene) -> None:
@@ -213,6 +211,18 @@ def recreate_the_gateway_bridge(scene: Scene) -> None:
     lab.set_mtu(host, 1450)
     paste(host, "gateway.settings")
     assert host.run("cat /sys/class/net/docker_gwbridge/mtu") == "1450"
+
+
+def keep_the_range_despite_a_vpn(scene: Scene) -> None:
+    """Pasted as it is, the fix must not reset the host."""
+    host = scene.host
+    host.run("ip link add vpn0 up type bridge && ip route add 10.0.0.0/8 dev vpn0")
+    try:
+        fixes = list_fixes(host, "ranges.routes")
+    finally:
+        host.run("ip link del vpn0")
+    assert decided(fixes[0], "discards").endswith("--ipalloc-range=198.18.0.0/15")
+    host.run("\n".join(("set -e", *fixes)))
 
 
 def try_removals(scene: Scene) -> None:

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import json
 
+from tests.advice import accepted
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
+from weave_cli.base.fixes import RUN
 
 LIMIT_S = 240
 
@@ -25,6 +27,6 @@ def find_fix(host: LabHost, *phrases: str) -> str:
         return [fixes[0] for fixes in found]
 
     fixes = until(read, 90, f"doctor reports {phrases}")
-    assert len({fix.partition("  # ")[0] for fix in fixes}) == 1, fixes
+    assert len({(accepted(fix) if RUN in fix else fix).partition("  # ")[0] for fix in fixes}) == 1, fixes
     assert "modprobe" not in fixes[0], "that would change the machine's kernel"
     return fixes[0]

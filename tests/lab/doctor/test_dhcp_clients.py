@@ -2,7 +2,7 @@
 
 import re
 
-from tests.advice import covers
+from tests.advice import decided
 from tests.lab import debian
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.doctor.diagnosis import LIMIT_S, diagnose
@@ -38,7 +38,6 @@ def _find_problems(host):
     return {row["code"]: row for row in diagnose(host) if row["verdict"] != "note"}
 
 
-@covers("devices.foreign", "gateway.address")
 def test_doctor_ends_what_other_programs_do_to_our_devices(spare_host):
     host = spare_host
     debian.unpack_once(["dhcpcd-base"], _ROOT)
@@ -69,7 +68,7 @@ def test_doctor_ends_what_other_programs_do_to_our_devices(spare_host):
     problems = _find_problems(host)
     assert problems.keys() == {"devices.foreign", "gateway.address"}
     for row in problems.values():
-        host.run(_SYSTEMCTL + row["mend"])
+        host.run(_SYSTEMCTL + decided(row["mend"]))
     start(host, "client", "--net=shop")
     for address in (exposed, gateway):
         wait_for_ping(host, "client", address)

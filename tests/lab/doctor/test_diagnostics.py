@@ -5,7 +5,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.advice import covers
+from tests.advice import decided
 from tests.lab.checks import until
 from tests.lab.doctor.diagnosis import LIMIT_S, diagnose
 from weave_cli.base.names import TEST_LABEL
@@ -45,7 +45,6 @@ def dropping(host, rule, program="iptables"):
         host.set_bridge_filter(host.engine.filters_bridges)
 
 
-@covers("connectivity: pair.plugin_error")
 def test_failures_are_detected_and_the_suggested_fixes_work(joined_pair):
     host1, host2 = joined_pair
     check_healthy_output(host1)
@@ -132,11 +131,10 @@ def signal_connectivity_test(host, signal):
 
 
 def list_leftover_fixes(host):
-    return [row["mend"] for row in diagnose(host) if row["code"] == "leftovers.test"]
+    return [decided(row["mend"]) for row in diagnose(host) if row["code"] == "leftovers.test"]
 
 
 @pytest.mark.night
-@covers("leftovers.test")
 def test_containers_of_an_interrupted_connectivity_test_are_removed(launched_host):
     host = launched_host
     pid = signal_connectivity_test(host, "STOP")

@@ -2,14 +2,12 @@
 
 import time
 
-from tests.advice import covers
 from tests.lab.checks import until
 from tests.lab.doctor.diagnosis import LIMIT_S, diagnose, find_fix
 from tests.lab.operations import start
 from weave_cli.plugin.docker_networks import _RECHECK_S
 
 
-@covers("plugin.disconnected")
 def test_the_fix_lets_the_container_start_again(host):
     host.run("weave launch --proxy=false", timeout=LIMIT_S)
     start(host, "db", "--net=weave")

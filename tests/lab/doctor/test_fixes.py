@@ -1,7 +1,4 @@
-"""Doctor's fixes work when pasted into a shell, and keep a host's encryption and options.
-
-tests/surface/test_fixes.py fails if a finding whose fix is a weave command has no case here.
-"""
+"""Doctor's fixes work when pasted into a shell, and keep a host's encryption and options."""
 
 from __future__ import annotations
 
@@ -10,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from tests.advice import accepted, decided
 from tests.lab.checks import until
 from tests.lab.copies import copy_host
 from tests.lab.doctor.diagnosis import LIMIT_S, diagnose, find_fix
@@ -47,7 +45,7 @@ def read_config(host: LabHost) -> dict[str, Any]:
 def follow(host: LabHost, *phrases: str, changes: str = "") -> str:
     """Run and return the fix of these findings. It must cure the host, and change only `changes`."""
     before = read_config(host)
-    fix = find_fix(host, *phrases)
+    fix = accepted(find_fix(host, *phrases))
     host.run(fix, timeout=LIMIT_S)
     wait_until_clean(host, *phrases)
     after = read_config(host)
@@ -69,7 +67,7 @@ def relaunch(host: LabHost, options: str = "", *, variables: str = "") -> None:
 def members(two_hosts: tuple[LabHost, LabHost]) -> tuple[LabHost, LabHost]:
     first, second = two_hosts
     first.run(f"weave launch --encrypt {_OPTIONS} --dns-domain=corp.internal", timeout=LIMIT_S)
-    invite = find_fix(first, "no peers to connect to").partition("#")[0]
+    invite = find_fix(first, "no peers to connect to").split("'")[1]
     second.run(f"weave launch --join {first.run(f'{invite} -q')} {_OPTIONS}", timeout=LIMIT_S)
     return two_hosts
 
@@ -173,8 +171,9 @@ def test_hosts_that_refuse_each_other(two_hosts: tuple[LabHost, LabHost]) -> Non
     follow(second, "started separately")
 
     second.run(f"weave reset && weave launch {_OPTIONS} $HOST1", timeout=LIMIT_S)
-    invite, _, remark = find_fix(second, "the same password").partition("#")
-    second.run(remark.partition(": ")[2].replace("TOKEN", first.run(f"{invite} -q")), timeout=LIMIT_S)
+    fix = find_fix(second, "the same password")
+    token = first.run(fix.split("'")[1] + " -q")
+    second.run(decided(fix).replace("TOKEN", token), timeout=LIMIT_S)
     wait_until_clean(second)
 
     relaunch(second, "--nickname=host1")
@@ -211,7 +210,9 @@ def test_removed_and_copied_hosts(lab: Lab, two_hosts: tuple[LabHost, LabHost]) 
         second.boot()
         wait_for_connections(first, 1, timeout=LIMIT_S)
         copy.boot()
-        copy.run(find_fix(copy, "so the copy is refused", "one is a copy of the other"), timeout=LIMIT_S)
+        copy.run(
+            decided(find_fix(copy, "so the copy is refused", "one is a copy of the other")), timeout=LIMIT_S
+        )
         relaunch(copy, "--nickname=copy")
         wait_until_clean(copy)
     finally:
@@ -229,14 +230,14 @@ def test_paths_between_hosts(lab: Lab, two_hosts: tuple[LabHost, LabHost]) -> No
     first.run(f"iptables -I {drop}")
     try:
         second.run("docker restart weave")
-        assert "on all hosts" in find_fix(first, "uses more CPU")
+        assert "On all hosts" in find_fix(first, "uses more CPU")
         first.run(follow(second, "uses more CPU", changes="--mtu"), timeout=LIMIT_S)
     finally:
         first.run(f"iptables -D {drop}")
 
     lab.set_mtu(second, 1300)
     second.run("docker restart weave")
-    second.run(find_fix(second, "but containers use an MTU"), timeout=LIMIT_S)
+    second.run(decided(find_fix(second, "but containers use an MTU")), timeout=LIMIT_S)
     follow(first, "traffic between them needs sleeve", changes="--mtu")
     wait_until_clean(second)
 
@@ -244,7 +245,7 @@ def test_paths_between_hosts(lab: Lab, two_hosts: tuple[LabHost, LabHost]) -> No
     second.run("ip route add 10.40.0.1 dev eth0")
     try:
         second.run("weave connect --replace 10.40.0.1 && docker restart weave")
-        fix = find_fix(second, "would disconnect the mesh")
+        fix = decided(find_fix(second, "would disconnect the mesh"))
         for host in two_hosts:
             host.run(fix, timeout=LIMIT_S)
         for host in two_hosts:

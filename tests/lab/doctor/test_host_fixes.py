@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.advice import fill_in
+from tests.advice import accepted, fill_in
 from tests.lab.checks import until
 from tests.lab.daemons import add_resolvectl, install_daemons, start_resolved
 from tests.lab.doctor.diagnosis import LIMIT_S, diagnose
@@ -28,7 +28,7 @@ _DOCKER_TABLES = (
 def follow(host: LabHost, finding: str, cause: str = "true", check: str = "true") -> None:
     """Run `cause`, the fix of the finding, and `check`.
 
-    The finding is written as for `covers`, and its phrase must also be in doctor's text.
+    The finding is a code, or `CODE: PHRASE` with a phrase from doctor's text.
     """
     code, _, phrase = finding.partition(": ")
 
@@ -41,7 +41,7 @@ def follow(host: LabHost, finding: str, cause: str = "true", check: str = "true"
     host.run(cause, timeout=LIMIT_S)
     fixes = until(list_fixes, 90, f"doctor reports {finding}")
     for fix in dict.fromkeys(fixes):
-        host.run(fill_in(fix, "0.0.0.0/0"), timeout=LIMIT_S)
+        host.run(accepted(fill_in(fix, "0.0.0.0/0")), timeout=LIMIT_S)
     until(lambda: not list_fixes(), 90, f"{finding} is gone after: {fixes}")
     host.run(check, timeout=LIMIT_S)
 
@@ -52,7 +52,7 @@ def pid_of(container: str) -> str:
 
 def test_daemons(host: LabHost) -> None:
     follow(host, "daemons.router: is taken by", "docker create --name weave busybox", "docker rm weave-old")
-    follow(host, "daemons.router: has not been launched")
+    host.run("weave launch", timeout=LIMIT_S)
     follow(host, "daemons.proxy: available until it runs", "docker pause weaveproxy")
     freeze_plugin = f"kill -STOP {pid_of('weaveplugin')}"
     follow(host, "plugin.socket: accepts connections", freeze_plugin)

@@ -1,5 +1,6 @@
 """Doctor names containers whose own settings cut them off from those on another host."""
 
+from tests.advice import decided
 from tests.lab.checks import until
 from tests.lab.doctor.diagnosis import diagnose
 from tests.lab.lookups import wait_for_answer
@@ -48,7 +49,7 @@ def test_hub_that_was_recreated_without_its_option(joined_pair):
     assert near.sh(request).status != 0
     (finding,) = (row for row in diagnose(near) if row["code"] == "containers.no-hub")
     assert finding["verdict"] == "warning" and "container front" in finding["seen"]
-    near.run(finding["mend"].partition("run: ")[2])
+    near.run(decided(finding["mend"]))
     until(lambda: near.run(request) == "hello", 30, "the hub reaches the site")
     near.run("docker restart front")
     until(lambda: near.run(request) == "hello", 30, "it is still a hub")

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.advice import covers
+from tests.advice import accepted, decided
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.copies import copy_disk
 from tests.lab.doctor.diagnosis import LIMIT_S, diagnose, find_fix
@@ -25,7 +25,7 @@ def test_dead_member_is_revoked(two_hosts: tuple[LabHost, LabHost]) -> None:
     first.run("weave launch-router --encrypt", timeout=LIMIT_S)
     second.run(f"weave launch-router --join {first.run('weave invite -q')} && weave expose", timeout=LIMIT_S)
     second.run("docker stop weave")
-    command = find_fix(first, "owns addresses but is unreachable").rpartition(": ")[2]
+    command = decided(find_fix(first, "owns addresses but is unreachable"))
     assert command == "weave revoke host2"
     first.run(command)
     assert [member["NickName"] for member in report(first)["Router"]["Members"]] == ["host1"]
@@ -62,9 +62,9 @@ def test_restored_host_with_an_outdated_network(two_hosts: tuple[LabHost, LabHos
     until(lambda: "host1 has taken over" in second.run("weave status"), 90, "the restored host names host1")
     reason = "its addresses were taken over"
     until(lambda: [host.reason for host in list_hosts(report(first))] == [reason], 90, "host1 knows why")
-    command = find_fix(first, "restored from an old backup").removeprefix("# on that host: ")
+    command = decided(find_fix(first, "restored from an old backup"), "On that host")
     output = second.run(f"{command} 2>&1", timeout=LIMIT_S)
-    second.run(re.search("To give container web another one: (.*)", output)[1], timeout=LIMIT_S)
+    second.run(accepted(re.search("To give container web another one: (.*)", output)[1]), timeout=LIMIT_S)
     assert address(second, "web") != taken
     wait_for_ping(second, "web", taken)
     for host in two_hosts:
@@ -85,13 +85,12 @@ def test_a_fixed_address_is_replaced_without_losing_aliases_or_role(two_hosts) -
     until(lambda: "host1 has taken over" in second.run("weave status"), 90, "the host has noticed")
 
     output = second.run("weave rejoin 2>&1", timeout=LIMIT_S)
-    second.run(re.search("To give container hub another one: (.*)", output)[1], timeout=LIMIT_S)
+    second.run(decided(re.search("To give container hub another one: (.*)", output)[1]), timeout=LIMIT_S)
     assert address(second, "hub") != taken
     wait_for_ping(first, "spoke", "db", timeout=60)  # a spoke reaches only hubs
     assert all(row["verdict"] != "failure" for row in diagnose(second))
 
 
-@covers("status: no direct connection")
 def test_relayed_host_is_connected(three_hosts: tuple[LabHost, LabHost, LabHost]) -> None:
     first, second, third = three_hosts
     first.run("weave launch-router --no-discovery", timeout=LIMIT_S)
@@ -102,6 +101,6 @@ def test_relayed_host_is_connected(three_hosts: tuple[LabHost, LabHost, LabHost]
         return [host.fix for host in list_hosts(report(second)) if host.reason == "no direct connection"]
 
     (fix,) = until(list_fixes, 60, "the third host is relayed")
-    second.run(fix)
+    second.run(accepted(fix))
     wait_for_connections(second, 2)
     assert not list_fixes()

@@ -22,7 +22,7 @@ def follow(scene: Scene, rows: tuple[Row, ...]) -> None:
     start_containers(host)
     before = read_belongings(host)
     with allowlist_on(host):
-        for _, step, stops_containers in rows:
+        for step, stops_containers in rows:
             step(scene)
             if stops_containers:
                 replace_removable_containers(host)

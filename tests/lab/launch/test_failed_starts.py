@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.advice import covers
+from tests.advice import decided
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.doctor.diagnosis import find_fix
 from tests.lab.launch.containers import LIMIT_S, RUN, SLEEP, find_state_file, list_running, run
@@ -27,10 +27,9 @@ def _wait_until_running(host, *names):
 
 
 def _list_named(host, phrase):
-    return set(find_fix(host, phrase).partition("  #")[0].split()[2:])
+    return set(decided(find_fix(host, phrase)).split()[2:])
 
 
-@covers("plugin.failed-starts: while weave was not running")
 @pytest.mark.acts("start a container")
 @pytest.mark.refrains("start a container")
 def test_a_script_stops_and_starts_all_containers(host):
@@ -61,7 +60,7 @@ def test_a_script_stops_and_starts_all_containers(host):
     until(lambda: "db" in list_running(host), 90, "the plugin starts the container")
     fix = find_fix(host, "failed to start while weave was not running: web, retired")
     assert list_running(host) == {"weave", "weaveplugin", "db"}
-    run(host, fix)
+    run(host, decided(fix))
     assert "failed to start" not in host.sh("weave doctor", timeout=LIMIT_S).stdout
     assert (address(host, "db"), address(host, "web")) == before
     wait_for_ping(host, "web", "db")
@@ -135,7 +134,6 @@ def test_a_backup_on_a_busy_host_gets_its_containers_back(host):
     assert _list_named(host, "failed to start while weave was not running") == {"old", "retired"}
 
 
-@covers("plugin.failed-starts: one that they need was down")
 @pytest.mark.night
 def test_containers_follow_those_that_they_need_after_docker_restarts(host):
     run(host, "weave launch --proxy=false")
@@ -165,5 +163,5 @@ def test_containers_follow_those_that_they_need_after_docker_restarts(host):
     # Only the containers that the plugin starts are followed.
     run(host, "docker stop db && ! docker start old && docker start db")
     assert _list_named(host, "one that they need was down") == {"old"}
-    run(host, find_fix(host, "one that they need was down"))
+    run(host, decided(find_fix(host, "one that they need was down")))
     assert "failed to start" not in host.sh("weave doctor", timeout=120).stdout

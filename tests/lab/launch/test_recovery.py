@@ -5,6 +5,7 @@ import re
 
 import pytest
 
+from tests.advice import decided
 from tests.lab.checks import assert_refused, until
 from tests.lab.launch.containers import LIMIT_S, run
 from tests.lab.launch.interrupted_changes import check_recovers, list_levels, wait_for_daemon
@@ -99,8 +100,8 @@ def test_doctor_joins_two_meshes_that_both_have_containers(two_hosts):
 
     def find_fix():
         findings = json.loads(two.sh("weave doctor -o json", timeout=LIMIT_S).stdout)["data"]["findings"]
-        return re.search(r"(weave reset [^#]+)#.* so (\w+) its containers", json.dumps(findings))
+        return [row["mend"] for row in findings if "weave reset" in row["mend"]]
 
-    command, verb = until(find_fix, LIMIT_S, "doctor has a fix").groups()
-    run(two, f"docker {'rm -f' if verb == 'remove' else verb} web && {command}")
+    fix = until(find_fix, LIMIT_S, "doctor has a fix")[0]
+    run(two, f"docker rm -f web && {decided(fix, 'so remove them first')}")
     wait_for_connections(two, 1, timeout=60)

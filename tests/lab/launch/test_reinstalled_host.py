@@ -4,7 +4,6 @@ import json
 
 import pytest
 
-from tests.advice import covers
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.doctor.diagnosis import LIMIT_S, diagnose
 from tests.lab.operations import report, start, wait_for_connections
@@ -33,7 +32,6 @@ def repair(host, *phrases):
     return [line for line in output.splitlines() if line.startswith("Replaced")]
 
 
-@covers("daemons.host-files: settings are missing", "daemons.host-changed: changed since the launch")
 def test_a_relaunch_repairs_the_host_and_keeps_its_mesh(spare_pair):
     one, two = spare_pair
     two.run("weave launch --encrypt", timeout=LIMIT_S)

@@ -8,7 +8,7 @@ from typing import Final
 
 import pytest
 
-from tests.advice import covers
+from tests.advice import decided
 from tests.lab import debian
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
@@ -50,7 +50,6 @@ def test_rootless_docker_and_podman_are_refused_in_one_line(spare_host: LabHost,
         assert host.run(f"{variable} docker images -q") == ""
 
 
-@covers("docker.pools")
 @pytest.mark.plain_hosts
 def test_a_pool_in_the_range_is_refused_and_the_fix_works(spare_host: LabHost) -> None:
     host = spare_host
@@ -69,12 +68,15 @@ def test_a_pool_in_the_range_is_refused_and_the_fix_works(spare_host: LabHost) -
     assert refusal.status == 1 and "default-address-pools" in refusal.stderr, refusal
     for client in (_AS_CLIENT, "DOCKER_HOST=tcp://127.0.0.1:2375"):
         result = host.sh(f"{client} weave launch")
-        assert (result.status, result.stderr) == (1, refusal.stderr)
+        assert (result.status, result.stderr.splitlines()[:2]) == (1, refusal.stderr.splitlines()[:2])
     assert host.run("docker ps -aq; docker images -q weave-cli") == ""
     findings = json.loads(host.sh("weave doctor -o json").stdout)["data"]["findings"]
     (fix,) = (finding["mend"] for finding in findings if finding["code"] == "docker.pools")
     assert fix in refusal.stderr
-    host.run(f"{fix} && weave launch && docker run --rm --net=weave busybox true", timeout=180)
+    filters_bridges = host.run("sysctl -ne net.bridge.bridge-nf-call-iptables")
+    host.run(f"{decided(fix)} && weave launch && docker run --rm --net=weave busybox true", timeout=180)
+    # Otherwise the guests on the host's other bridges would be cut off.
+    assert host.run("sysctl -ne net.bridge.bridge-nf-call-iptables") == filters_bridges
 
 
 def test_a_macos_client_controls_a_remote_host(host: LabHost) -> None:

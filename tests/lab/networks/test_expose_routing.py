@@ -12,7 +12,7 @@ from functools import partial
 
 import pytest
 
-from tests.advice import covers
+from tests.advice import decided
 from tests.lab.checks import assert_refused, until
 from tests.lab.doctor.diagnosis import find_fix
 from tests.lab.firewalls import firewalls_on
@@ -168,12 +168,11 @@ def check_routes(site):
     host.run(f"ip rule del to {site.subnets[4]}")
     assert "WARNING: routing table 52" in host.run(f"{EXPOSE} 2>&1")
     assert "failed: routing table 52" in host.run("weave status")
-    host.run(find_fix(host, "routing table 52"))
+    host.run(decided(find_fix(host, "routing table 52")))
     site.compare(site.client, SMALL)
 
 
 @pytest.mark.night
-@covers("expose.routes")
 def test_an_exposed_network_behaves_like_a_routed_bridge(site):
     host = site.host
     check_traffic_first(site, partial(host.run, EXPOSE))
@@ -196,7 +195,7 @@ def test_an_exposed_network_behaves_like_a_routed_bridge(site):
     assert "weave hosts" not in host.run(f"{EXPOSE},{lan},{site.peer.ip}/32 2>&1")
     assert list_problems(host, "expose", "firewall", "gateway.nat") == []
     host.run("iptables -w -t nat -F")
-    assert find_fix(host, "Docker's NAT rules are gone").startswith("systemctl restart docker")
+    assert decided(find_fix(host, "Docker's NAT rules are gone")) == "systemctl restart docker"
 
 
 @pytest.mark.night

@@ -7,7 +7,6 @@ from functools import partial
 
 import pytest
 
-from tests.advice import covers
 from tests.lab.checks import until
 from tests.lab.doctor.diagnosis import diagnose
 from tests.lab.hosts import LabHost
@@ -36,7 +35,6 @@ _FLUSH = (
 )
 
 
-@covers("devices.filters", "devices.detached")
 @pytest.mark.plain_hosts
 @pytest.mark.guarantees("an ordinary container exchanges frames only with hubs")
 def test_ordinary_containers_reach_only_hubs(spare_pair: TwoHosts) -> None:

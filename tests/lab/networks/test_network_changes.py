@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from tests.advice import covers
+from tests.advice import decided
 from tests.lab.browser import open_page
 from tests.lab.checks import assert_refused, until, wait_for_ping
 from tests.lab.compose import compose_plugin
@@ -62,7 +62,7 @@ def test_a_private_project_keeps_its_network_until_the_operator_shares_it(launch
     assert home.run(read_driver) == "bridge"
 
     compose("down")
-    fix = advice.partition("run on host2: ")[2]
+    fix = decided(advice)
     assert_refused(home.sh(f"{_AS_NOBODY} {fix}"), "only root and users with access to Docker")
     assert not report(home).get("RefusedPrograms")
     home.run(f"{AS_DOCKER_USER} {fix}")
@@ -82,11 +82,12 @@ def test_a_local_network_is_reported_and_becomes_shared_as_in_the_guide(launched
     advice = find_fix(host2, "has a local network")
     host2.run(advice)
     assert host2.run("docker network inspect -f '{{.Driver}}' proxy") == "bridge", "it is only a comment"
-    fix = advice.partition("run on host2: ")[2]
+    fix = decided(advice)
     assert fix.startswith("docker stop app")
     assert fix in section
     assert all(
-        "run on host2: weave doctor" in " ".join(text.split()) for text in (output, host1.run("weave status"))
+        "On host2, run: weave doctor" in " ".join(text.split())
+        for text in (output, host1.run("weave status"))
     )
     host2.run(fix)
     wait_for_ping(host1, "traefik", address(host2, "app"))
@@ -97,7 +98,6 @@ def test_a_local_network_is_reported_and_becomes_shared_as_in_the_guide(launched
     assert not problems(host1)
 
 
-@covers("networks.blocked")
 @pytest.mark.acts("undo a network's removal or change")
 @pytest.mark.refrains("undo a network's removal or change")
 def test_a_returning_host_keeps_used_networks_but_not_lesser_restrictions(launched_pair: Pair) -> None:
@@ -121,7 +121,7 @@ def test_a_returning_host_keeps_used_networks_but_not_lesser_restrictions(launch
     assert_refused(
         host2.sh("docker run --rm --net=back busybox true"), "outdated definition of network back", 125
     )
-    host2.run(find_fix(host2, "(internal=false)"))
+    host2.run(decided(find_fix(host2, "(internal=false)")))
     assert "default" not in host2.run("docker exec db ip route")
 
     assert "host2 is offline" in removal
@@ -182,7 +182,7 @@ def test_both_sides_of_a_partition_keep_working(lab: Lab, launched_pair: Pair, t
         page.shows("Exposed on host1 (hub)")
         page.shows("Hubs: traefik")
         page.save_screenshot(tmp_path / "conflict.png")
-    host2.run(find_fix(host2, "conflicting definition"))
+    host2.run(decided(find_fix(host2, "conflicting definition")))
     wait_for_ping(host2, "db", web)
     until(lambda: not problems(host1), 20, "the conflict is resolved")
     host1.run("weave hide --network edge")

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from tests.advice import covers
+from tests.advice import accepted
 from tests.lab.browser import open_page
 from tests.lab.checks import assert_refused, resolves, until, wait_for_ping
 from tests.lab.doctor.diagnosis import diagnose, find_fix
@@ -63,7 +63,7 @@ def check_and_fix_duplicate(hosts, ip, containers):
             terminal.wait_for(r"PROBLEMS +2 of 2 hosts")
         assert read_metric(host, "weave_duplicate_addresses")
     assert find_fix(keeper, "may reach the wrong one") == f"# on {loser.name}: weave doctor"
-    loser.run(find_fix(loser, f"{ip}"))
+    loser.run(accepted(find_fix(loser, f"{ip}")))
     assert address(keeper, containers[keeper.name]) == ip != address(loser, containers[loser.name])
     for host in hosts:
         until(lambda host=host: message not in host.run("weave status"), 30, "the duplicate is gone")
@@ -91,7 +91,6 @@ def test_a_recreated_network_does_not_repeat_the_addresses_of_an_absent_host(two
 
 
 @pytest.mark.night
-@covers("containers.duplicate: may reach the wrong one", "networks.overlap")
 def test_subnets_that_hosts_define_apart_are_reported_when_they_meet(two_hosts, tmp_path):
     host1, host2 = two_hosts
     launch_with_equal_shares(two_hosts)
@@ -132,7 +131,6 @@ def diagnose_networks(host):
 
 
 @pytest.mark.night
-@covers("containers.address: which belongs to")
 def test_a_duplicate_after_a_takeover_is_reported_on_both_hosts(two_hosts):
     host1, host2 = two_hosts
     launch_with_equal_shares(two_hosts)

@@ -7,7 +7,7 @@ import json
 
 import pytest
 
-from tests.advice import covers
+from tests.advice import decided
 from tests.lab.checks import assert_refused, until, wait_for_ping
 from tests.lab.doctor.diagnosis import diagnose
 from tests.lab.fault_points import plugin_hooks
@@ -23,10 +23,9 @@ def is_29(host):
 
 
 def list_fixes(host):
-    return [row["mend"] for row in diagnose(host) if row["code"] == "plugin.lost-network"]
+    return [decided(row["mend"]) for row in diagnose(host) if row["code"] == "plugin.lost-network"]
 
 
-@covers("plugin.lost-network: on which it was created", "plugin.lost-network: at its last start")
 def test_a_port_that_is_in_use_costs_a_container_its_network(launched_host):
     """Docker publishes the ports as a part of connecting the weave network."""
     host = launched_host

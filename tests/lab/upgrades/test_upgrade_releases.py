@@ -6,7 +6,6 @@ from pathlib import Path
 import pytest
 
 import weave_cli
-from tests.advice import covers
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.doctor.diagnosis import diagnose
 from tests.lab.launch.containers import DAEMONS, LIMIT_S, ON_SHOP, RUN, SLEEP, list_running, run
@@ -95,7 +94,6 @@ def _populate(host, echo_address):
     return addresses, {("alias", addresses["attached"]), ("gate", exposed)}
 
 
-@covers("devices.flags")
 def test_doctors_fix_restores_a_flag_that_an_earlier_router_leaves_wrong(spare_host):
     host = spare_host
     install_release(host, "0e1c3440")  # the last release that does not restore flags

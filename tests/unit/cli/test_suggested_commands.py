@@ -36,8 +36,8 @@ def test_rmpeer_gets_the_peer_name_unless_the_nickname_is_harmless(nickname: str
         {"Name": OWNER, "NickName": nickname, "Address": "", "Seconds": GONE_AFTER_S, "Refusal": ""}
     ]
     (finding,) = check_allocator(report["IPAM"])
-    for fix in (finding.fix, list_hosts(report)[0].fix):
-        assert fix.endswith(f": weave rmpeer {argument}")
+    for fix in (str(finding.fix), list_hosts(report)[0].fix):
+        assert str(fix).endswith(f": weave rmpeer {argument}")
 
 
 @pytest.mark.parametrize(
@@ -59,14 +59,14 @@ def test_dead_member_is_to_be_revoked(members: dict[str, str], command: str) -> 
         for name, nickname in members.items()
     ]
     (finding,) = check_allocator(report["IPAM"], members=router["Members"])
-    assert finding.fix.endswith(command) and list_hosts(report)[0].fix.endswith(command)
+    assert str(finding.fix).endswith(command) and str(list_hosts(report)[0].fix).endswith(command)
 
 
 def test_owners_with_the_same_nickname_are_distinguished() -> None:
     ipam = mesh_report(2, gone=["twin", "twin"])["IPAM"]
     assert ipam["Entries"]
     ipam["Entries"][0]["Peer"] = "7a:42:00:00:ff:fe"
-    assert [finding.fix.split()[-1] for finding in check_allocator(ipam)] == ["7a:42:00:00:ff:fe", OWNER]
+    assert [str(finding.fix).split()[-1] for finding in check_allocator(ipam)] == ["7a:42:00:00:ff:fe", OWNER]
 
 
 @pytest.mark.parametrize(("host", "arguments"), [("$(reboot)", ["'$(reboot)'"]), ("-f", ["--", "-f"])])
@@ -74,8 +74,8 @@ def test_address_that_a_peer_reports_is_one_argument(host: str, arguments: list[
     timeout = Failure("i/o timeout", FailureCode.DIAL_TIMEOUT)
     advice = explain_failure(timeout, f"{host}:6783", mesh_report(1)["Router"], ())
     assert advice is not None
-    assert advice[1].partition("#")[0].split() == ["ping", "-c", "3", *arguments]
-    assert shlex.split(advice[1].partition("weave forget ")[2]) == [*arguments[:-1], f"{host}:6783"]
+    assert str(advice.fix).partition("#")[0].split() == ["ping", "-c", "3", *arguments]
+    assert shlex.split(str(advice.fix).partition("weave forget ")[2]) == [*arguments[:-1], f"{host}:6783"]
 
 
 def test_comment_of_a_firewall_rule_is_not_expanded() -> None:
@@ -90,7 +90,7 @@ def test_comment_of_a_firewall_rule_is_not_expanded() -> None:
         has_bridge=False,
     )
     *_, finding = check_firewall(state)
-    assert finding.fix and "$(" not in finding.fix
+    assert str(finding.fix) and "$(" not in str(finding.fix)
 
 
 def test_path_of_the_password_file_is_one_argument(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

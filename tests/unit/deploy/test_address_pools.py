@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import pytest
 
+from tests.advice import decided
 from weave_cli.deploy.address_pools import find_conflict
 
 
@@ -21,5 +22,13 @@ def test_only_dockers_next_subnet_conflicts(
     bases: list[str], address_range: str, routes: list[str], suggested: str | None
 ) -> None:
     info = {"DefaultAddressPools": [{"Base": base, "Size": 24} for base in bases]}
-    conflict = find_conflict(info, address_range, routes)
-    assert (conflict and conflict.fix.partition("--subnet ")[2].split()[0]) == suggested
+    conflict = find_conflict(info, address_range, routes, by_weave=lambda: True)
+    assert (conflict and decided(conflict.fix).partition("--subnet=")[2].split()[0]) == suggested
+
+
+@pytest.mark.parametrize(("by_weave", "icc"), [(True, "true"), (False, "false")])
+def test_docker_isolates_the_suggested_bridge_only_if_weave_cannot(by_weave: bool, icc: str) -> None:
+    info = {"DefaultAddressPools": [{"Base": "10.32.0.0/16", "Size": 24}]}
+    conflict = find_conflict(info, "10.32.0.0/12", [], by_weave=lambda: by_weave)
+    assert conflict and f"enable_icc={icc}" in decided(conflict.fix)
+    assert ("can cut off guests" in str(conflict.fix)) is not by_weave

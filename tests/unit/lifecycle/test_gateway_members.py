@@ -36,7 +36,9 @@ def test_a_stopped_container_is_an_obstacle_to_ipv6(
     client = _make_engine(has_member=has_member).client
     monkeypatch.setattr(client, "settings", read_settings({}), raising=False)
     obstacles = gateway_bridge.list_obstacles(client)
-    assert [obstacle.fix for obstacle in obstacles] == (["disconnect backup from it"] if has_member else [])
+    assert [str(obstacle.fix) for obstacle in obstacles] == (
+        ["# Disconnect backup from it."] if has_member else []
+    )
 
 
 @pytest.mark.parametrize("has_member", [False, True])

@@ -10,7 +10,6 @@ from dataclasses import replace
 
 import pytest
 
-from tests.advice import covers
 from tests.fakes.docker_objects import FakeContainer
 from tests.unit.lifecycle.change_records import check_refused, read_everything
 from tests.unit.lifecycle.machine import BAD_ROUTER, Machine
@@ -221,7 +220,6 @@ def lose_units(machine, **options):
     machine.reboot()
 
 
-@covers("daemons.lost-units: units are missing")
 @pytest.mark.parametrize("loses_config", [False, True])
 def test_a_member_that_has_lost_its_units_stays_in_its_mesh(machine, loses_config):
     lose_units(machine, encrypt=True)

@@ -382,7 +382,7 @@ def test_doctor_says_how_to_drop_a_server_that_was_kept(host: DockerHost, server
     host.run("enable", "--no-fallback")
     host.config.write_text(json.dumps({"dns": [_WEAVE, *servers]}))
     (finding,) = check_upstream(read_docker_dns(read_settings({})), _WEAVE, [_OLD], lambda _: False)
-    assert _OLD in finding.message and f"without {_WEAVE}, and run: weave dns-default enable" in finding.fix
+    assert _OLD in finding.message and f"without {_WEAVE}, run: weave dns-default enable" in str(finding.fix)
     host.config.write_text(json.dumps({"dns": servers}))
     host.run("enable")
     assert list(ReplacedServers().read(host.root)) == servers
@@ -402,7 +402,7 @@ def test_doctor_notes_a_deleted_server_that_still_gets_queries(host: DockerHost,
         host.run("enable")
     (finding,) = check()
     assert f"still forwards other names to {_OLD}, which" in finding.message
-    assert f"without {_WEAVE}, and run: weave dns-default enable" in finding.fix
+    assert f"without {_WEAVE}, run: weave dns-default enable" in str(finding.fix)
 
     host.config.write_text(json.dumps({"dns": [_NEW]}))
     host.run("enable")

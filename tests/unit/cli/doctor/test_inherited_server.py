@@ -27,4 +27,4 @@ def test_only_the_containers_restart_once_docker_has_the_setting(
 ) -> None:
     files = {"app": resolv_conf("host(192.0.2.53) host(172.17.0.1)"), "db": resolv_conf(_ADDRESS)}
     (finding,) = check_inherited_server(FakeEngine().client, files, on_shared, _ADDRESS, is_default=True)
-    assert (finding.verdict, finding.fix) == (verdict, "docker restart app")
+    assert (finding.verdict, str(finding.fix)) == (verdict, "docker restart app")

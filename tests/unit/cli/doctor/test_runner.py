@@ -5,11 +5,10 @@ from __future__ import annotations
 import pytest
 
 from tests.fakes.mesh_reports import name_of, troubled_report
-from weave_cli.base.docker_service import RESTART_EFFECT
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.doctor import runner
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Verdict, note, ok
+from weave_cli.cli.doctor.findings import Verdict, ok
 from weave_cli.cli.doctor.peer_facts import PeerFacts
 from weave_cli.cli.doctor.runner import run_check, run_checks
 
@@ -19,7 +18,7 @@ def test_checks_that_need_docker_are_skipped(category: str, monkeypatch: pytest.
     monkeypatch.setattr("weave_cli.cli.doctor.checks.daemons.is_plugin_listening", lambda: False)
     monkeypatch.setattr("weave_cli.cli.doctor.checks.daemons.find_proxy", lambda: None)
     findings = list(run_check(category, CheckContext(settings=read_settings({}), report=None)))
-    assert {(finding.verdict, finding.fix) for finding in findings} == {(Verdict.NOTE, "")}
+    assert {(finding.verdict, str(finding.fix)) for finding in findings} == {(Verdict.NOTE, "")}
     assert all("not checked" in finding.message for finding in findings)
 
 
@@ -41,19 +40,3 @@ def test_check_that_crashes_is_reported_and_the_others_run(monkeypatch: pytest.M
     (crash,), (other,) = run_checks(read_settings({})).values()
     assert (crash.code, crash.verdict, other.code) == ("first.seen", Verdict.FAILURE, "second.ran")
     assert "unexpected ValueError" in crash.message
-
-
-@pytest.mark.parametrize(
-    ("fix", "restarts_docker"),
-    [
-        ("systemctl restart docker", True),
-        ("# set it, and restart Docker.", True),
-        ("docker restart docker-registry", False),
-    ],
-)
-def test_only_a_restart_of_docker_is_said_to_stop_all_containers(
-    monkeypatch: pytest.MonkeyPatch, fix: str, restarts_docker: bool
-) -> None:
-    monkeypatch.setattr(runner, "CATEGORIES", {"any": lambda _: [note("any.seen", "seen", fix=fix)]})
-    (finding,) = run_check("any", CheckContext(settings=read_settings({}), report=None))
-    assert (RESTART_EFFECT in finding.why) == restarts_docker

@@ -20,4 +20,4 @@ def test_kernel_without_isolated_ports_is_refused_with_the_reason(mocker: Mocker
         isolate_port(_PORT)
     assert caught.value.hint == "Use Linux 4.18 or newer."
     finding = [*check_kernel("4.15.0-20-generic", {"vxlan": caught.value})][-1]
-    assert (finding.code, finding.fix) == ("kernel.vxlan", f"# {caught.value.hint}")
+    assert (finding.code, str(finding.fix)) == ("kernel.vxlan", f"# {caught.value.hint}")

@@ -3,6 +3,7 @@ from __future__ import annotations
 import pytest
 from pytest_mock import MockerFixture
 
+from tests.advice import decided
 from weave_cli.base.errors import HostError
 from weave_cli.cli.doctor.checks.host import check_kernel
 from weave_cli.host.firewall.kernel_modules import MissingModulesError, find_missing_modules
@@ -33,7 +34,7 @@ def test_doctor_and_the_error_give_the_remedy(release: str, installation: str, m
     mocker.patch("os.uname").return_value.release = release
     error = MissingModulesError(["xt_CT", "xt_owner"])
     *_, finding = check_kernel(release, {"rules": error})
-    command, comment = finding.fix.split("  # ")
+    command, comment = decided(finding.fix), finding.fix.comments[-1].text
     assert command == f"{installation}modprobe -a xt_CT xt_owner"
     assert "/etc/modules-load.d" in comment
     assert command in str(error.hint) and comment in str(error.hint)
@@ -46,8 +47,8 @@ def test_doctor_and_the_error_give_the_remedy(release: str, installation: str, m
 def test_ubuntu_22_04_on_a_raspberry_pi_needs_a_package_for_vxlan(release, needs_package, mocker):
     mocker.patch("os.uname").return_value.release = release
     *_, finding = check_kernel(release, {"vxlan": HostError("not supported")})
-    assert "modprobe vxlan  # to load it at each boot" in finding.fix
-    assert ("linux-modules-extra-raspi" in finding.fix) == needs_package
+    assert "modprobe vxlan  # to load it at each boot" in str(finding.fix)
+    assert ("linux-modules-extra-raspi" in str(finding.fix)) == needs_package
 
 
 def test_a_missing_legacy_table_names_its_modules() -> None:

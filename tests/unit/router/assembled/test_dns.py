@@ -11,6 +11,7 @@ import pytest
 from tests.fakes.dns_upstream import fake_upstream
 from tests.unit.router.assembled.hosts import eventually, settle
 from weave_cli.base.errors import HostError
+from weave_cli.base.fixes import restart_containers
 from weave_cli.cli.doctor.checks.leftover_services import find_leftover_services, find_removed_services
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.router.dns import subsystem
@@ -231,8 +232,10 @@ async def test_doctor_names_the_container_that_a_removed_service_hides(mesh):
         services = [{"Project": name, "Service": "db", "Networks": ["name:weave"]} for name in projects]
         await home.call("PUT", "/compose-services", services=json.dumps(services))
         await settle()
-        findings = find_removed_services(server.report(), "docker restart {}".format)
-        return "".join(f"{each.message} {each.fix}" for each in findings)
+        findings = find_removed_services(
+            server.report(), lambda name: restart_containers(f"docker restart {name}")
+        )
+        return "".join(f"{each.message} {each.fix!s}" for each in findings)
 
     server, home = await mesh.launch(2)
     await server.run_container("app", Project="staging", Service="app")
@@ -250,7 +253,7 @@ async def test_doctor_names_a_stopped_service_that_hides_a_running_one(mesh):
     async def diagnose(host):
         await settle()
         findings = find_leftover_services(host.report(), lambda _: ["shop-db-1"], ())
-        return "".join(f"{finding.message} {finding.fix}" for finding in findings)
+        return "".join(f"{finding.message} {finding.fix!s}" for finding in findings)
 
     async def list_db(network):
         services = [{"Project": "shop", "Service": "db", "Networks": [network]}]

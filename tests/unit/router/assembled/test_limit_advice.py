@@ -21,11 +21,11 @@ async def test_all_advice_to_a_revoked_host_has_its_list(mesh):
     await eventually(lambda: home.reaches(server) and server.reaches(home))
     await settle()
     await server.call("POST", "/revoke", host=home.nickname)
-    await eventually(lambda: any(_JOIN in host.fix for host in list_hosts(home.report())))
+    await eventually(lambda: any(_JOIN in str(host.fix) for host in list_hosts(home.report())))
 
     report = home.report()
     findings = check_connections(report["Router"], report["OnlyNetworks"], mtu=None, underlay_mtu=1500)
-    assert any(_JOIN in finding.fix for finding in findings)
+    assert any(_JOIN in str(finding.fix) for finding in findings)
     assert any(_JOIN in problem for problem in list_local_problems(report))
     assert _JOIN in await home.call("GET", "/status")
     with pytest.raises(ApiError, match=_JOIN):

@@ -306,9 +306,9 @@ def test_doctor_names_the_program_and_both_fixes() -> None:
     }
     finding = explain_refusal(program, "scope (pid 8)", "/run/weave/router.sock")
     assert "7 changes by scope (pid 8), Go-http-client/1.1 of user 0;" in finding.message
-    assert "/run/weave/router.sock" in finding.fix and "WEAVE_HTTP_CHANGES=root" in finding.fix
+    assert "/run/weave/router.sock" in str(finding.fix) and "WEAVE_HTTP_CHANGES=root" in str(finding.fix)
     finding = explain_refusal({**program, "User": 1000}, "", "/x")
-    assert "WEAVE_HTTP_CHANGES=anyone" in finding.fix
+    assert "WEAVE_HTTP_CHANGES=anyone" in str(finding.fix)
 
 
 async def test_plugin_does_not_wait_for_the_templates_of_users(path: Path, mocker: MockerFixture) -> None:

@@ -85,7 +85,7 @@ def test_status_and_doctor_announce_the_removal_instead_of_rmpeer(has_majority: 
     report["IPAM"]["Leases"] = [
         {"Name": name, "Seconds": 600, "RemainingSeconds": 250, "HasMajority": has_majority}
     ]
-    assert text in list_hosts(report)[0].fix
+    assert text in str(list_hosts(report)[0].fix)
     assert text in str([*check_allocator(report["IPAM"])][-1].fix)
 
 

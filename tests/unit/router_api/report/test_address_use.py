@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from tests.advice import accepted, decided
 from tests.fakes import guests as fake_guests
 from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.reporter import FakeReporter
@@ -108,13 +109,13 @@ def test_doctor_shows_how_to_replace_an_address(use: UsedAddress, command: str) 
     (finding,) = check_addresses(
         FakeEngine().client, [use], list(find_unrecorded([use], {}, _DIVIDED, _US, outside={}))
     )
-    assert (finding.verdict, finding.fix) == (Verdict.FAILURE, command)
+    assert (finding.verdict, accepted(finding.fix)) == (Verdict.FAILURE, command)
     assert "10.32.0.5, which belongs to host1" in finding.message
 
 
 def test_replacement_stays_in_the_subnet() -> None:
     use = used("10.32.0.5/30", assigned_by=AddressSource.ATTACH)
-    assert advise_on_replacement(FakeEngine().client, use, _DIVIDED, ()).endswith(
+    assert decided(advise_on_replacement(FakeEngine().client, use, _DIVIDED, ())).endswith(
         "weave attach net:10.32.0.4/30 web"
     )
 
@@ -123,9 +124,9 @@ def test_outdated_network_is_replaced_before_a_container_starts_again() -> None:
     problem = {"Network": "shop", "IsLocal": True, "State": "blocked", "Containers": ["db", "web"]}
     use = used("10.32.0.5/24", network="shop")
     fix = "docker stop db web && weave network wait shop; docker start db web"
-    assert advise_on_replacement(FakeEngine().client, use, _DIVIDED, [problem]) == fix
+    assert decided(advise_on_replacement(FakeEngine().client, use, _DIVIDED, [problem])) == fix
     assert (
-        advise_on_replacement(FakeEngine().client, use, _DIVIDED, [{**problem, "IsLocal": False}])
+        str(advise_on_replacement(FakeEngine().client, use, _DIVIDED, [{**problem, "IsLocal": False}]))
         == "docker restart web"
     )
 

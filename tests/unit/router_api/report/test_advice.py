@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from tests.advice import decided
 from tests.fakes.mesh_reports import mesh_report
 from weave_cli.base.connection_failures import Failure
 from weave_cli.cli.doctor.checks.connections import check_connections
@@ -17,8 +18,8 @@ from weave_cli.router_api.report.legacy import classify_error
 @pytest.mark.parametrize(
     ("connected", "refused", "reason", "where"),
     [
-        (1, 1, "its clock is 2 h behind the other hosts'", "# there"),
-        (0, 2, "this host's clock is 2 h ahead of the other hosts'", "# here"),
+        (1, 1, "its clock is 2 h behind the other hosts'", "On that host"),
+        (0, 2, "this host's clock is 2 h ahead of the other hosts'", "On this host"),
         (0, 1, "the clocks differ: this host's is 2 h ahead of that host's", "is wrong"),
     ],
 )
@@ -33,21 +34,21 @@ def test_majority_decides_which_clock_is_wrong(connected: int, refused: int, rea
     host = list_hosts(report)[0]
     *_, finding = check_connections(router, mtu=None, underlay_mtu=1500)
     assert host.reason == finding.why == reason
-    assert host.fix == finding.fix and host.fix.endswith(where)
+    assert host.fix == str(finding.fix) and decided(host.fix, where)
 
 
 def test_doctor_blames_this_host_if_all_connected_peers_agree() -> None:
     peers = [PeerFacts(name=name, nickname=name, skew_s=-300.0) for name in "ab"]
     (finding,) = check_clocks(peers)
     assert finding.message == "this host's clock is 5 min ahead of those of 2 other hosts"
-    assert finding.fix.endswith("# here")
+    assert decided(finding.fix, "Here")
 
 
 @pytest.mark.parametrize(
     ("release", "is_old"), [("5.4.0-42-generic", True), ("5.10.0", False), ("7.3.0", False)]
 )
 def test_only_old_kernels_are_told_to_upgrade_for_wireguard(release: str, is_old: bool) -> None:
-    assert ("Linux 5.6" in advise_on_wireguard(release)) == is_old
+    assert ("Linux 5.6" in str(advise_on_wireguard(release))) == is_old
 
 
 @pytest.mark.parametrize(
@@ -58,8 +59,9 @@ def test_only_a_joining_host_is_reset(hosts: int, targets: list[str], is_here: b
     router = mesh_report(hosts)["Router"]
     router["Targets"] = targets
     advice = explain_failure(classify_error(message), "a", router, ())
-    assert advice is not None and advice.fix.startswith("weave reset --keep-config" if is_here else "#")
-    assert f"--ipalloc-range=10.{1 if is_here else 2}.0.0/16" in advice.fix
+    assert advice is not None and not advice.fix.commands
+    assert decided(advice.fix, "On this host" if is_here else "On that host").startswith("weave reset")
+    assert f"--ipalloc-range=10.{1 if is_here else 2}.0.0/16" in str(advice.fix)
 
 
 @pytest.mark.parametrize(
@@ -76,7 +78,7 @@ def test_target_that_was_given_by_name_is_forgotten_by_name(targets: list[str], 
     router["Targets"] = targets
     advice = explain_failure(classify_error("connection refused"), "10.0.0.2:6783", router, ())
     assert advice is not None
-    assert advice.fix.partition("weave forget ")[2].split()[0] == argument
+    assert str(advice.fix).partition("weave forget ")[2].split()[0] == argument
 
 
 @pytest.mark.parametrize(
@@ -86,4 +88,4 @@ def test_port_to_open_is_the_one_that_is_dialled(address: str, port: int) -> Non
     advice = explain_failure(classify_error("no route to host"), address, mesh_report(1)["Router"], ())
     assert advice is not None
     assert f"TCP port {port} " in advice.meaning
-    assert f"TCP port {port} " in advice.fix
+    assert f"TCP port {port} " in str(advice.fix)

@@ -32,8 +32,8 @@ def advise(mtu, *paths, overlay="vxlan", ipv6=False, has_ipv6=False, narrowest=N
         Mismatches=[],
     )
     findings = check_connections(router, mtu=mtu, underlay_mtu=9000)
-    (fix,) = {each.fix for each in (*list_hosts(report), *findings) if each.fix}
-    return fix
+    (fix,) = {str(each.fix) for each in (*list_hosts(report), *findings) if each.fix}
+    return fix.partition(", run: ")[2] or fix
 
 
 @pytest.mark.parametrize(
@@ -41,10 +41,10 @@ def advise(mtu, *paths, overlay="vxlan", ipv6=False, has_ipv6=False, narrowest=N
     [("vxlan", False, 1230), ("vxlan", True, 1210), ("wireguard", False, 1170), ("wireguard", True, 1150)],
 )
 def test_a_path_of_1280_bytes(overlay, ipv6, expected):
-    measured = f"WEAVE_MTU={expected} weave relaunch  # on all hosts"
+    measured = f"WEAVE_MTU={expected} weave relaunch"
     assert advise(1280, 1280, overlay=overlay, ipv6=ipv6).startswith(measured)
     assert advise(1280, 1500, overlay=overlay, ipv6=ipv6, narrowest=expected).startswith(measured)
-    guessed = f"WEAVE_MTU={expected} weave relaunch  # or less"
+    guessed = f"WEAVE_MTU={expected} weave relaunch  # if large packets are still lost, try less"
     assert advise(1280, 1500, overlay=overlay, ipv6=ipv6).startswith(guessed)
 
 

@@ -63,12 +63,12 @@ def test_host_states_come_from_the_fields(text: str) -> None:
 @pytest.mark.parametrize("text", _TEXTS)
 def test_findings_come_from_the_fields(text: str) -> None:
     findings = check_connections(_report(text)["Router"], mtu=None, underlay_mtu=1500)
-    assert [(finding.verdict.label, finding.fix.lstrip("#").split()[:4]) for finding in findings] == [
+    assert [(finding.verdict.label, str(finding.fix).lstrip("#").split()[:4]) for finding in findings] == [
         ("ok", []),
         ("warning", ["open", "UDP", "port", "7001"]),
         ("ok", []),
-        ("failure", ["run", "'weave", "launch", "--resume'"]),
-        ("failure", ["timedatectl", "set-ntp", "true", "||"]),
+        ("failure", ["Run", "'weave", "status'", "there,"]),
+        ("failure", ["This", "can", "make", "the"]),
     ]
 
 

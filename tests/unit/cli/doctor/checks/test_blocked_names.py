@@ -13,7 +13,9 @@ BLOG_API = add_to_edge(make_record("blog-api", "10.33.0.4", "api", network="blog
 
 def list_fixes(neighbour: ContainerRecord, answer: str, *remote: ContainerRecord) -> list[str]:
     local = [WEB, neighbour]
-    return [finding.fix for finding in find_blocked_names(WEB, local, [*local, *remote], lambda _: [answer])]
+    return [
+        str(finding.fix) for finding in find_blocked_names(WEB, local, [*local, *remote], lambda _: [answer])
+    ]
 
 
 def test_a_service_of_the_same_project_must_resolve_to_its_network() -> None:

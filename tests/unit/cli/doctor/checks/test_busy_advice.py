@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.advice import decided
 from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.locks import locked
 from weave_cli.cli.doctor.checks.unlisted import check_unlisted
@@ -27,10 +28,10 @@ def test_the_gateway_bridge_is_not_replaced_without_a_busy_container(engine, bus
         "Containers": {engine.get_container("web").id: {}},
     }
     settings = HostSettings({}, uplink_mtu=1400)
-    assert find_advice(engine.client, bridge, settings).fix.startswith("docker stop web sidecar &&")
+    assert decided(find_advice(engine.client, bridge, settings).fix).startswith("docker stop web sidecar &&")
     with locked(engine, busy):
         fix = find_advice(engine.client, bridge, settings).fix
-    assert fix == f"# run 'weave doctor' when these containers are no longer busy: {busy}"
+    assert str(fix) == f"# run 'weave doctor' when these containers are no longer busy: {busy}"
 
 
 def test_a_sidecar_of_a_busy_container_is_not_reported_as_unlisted(engine):

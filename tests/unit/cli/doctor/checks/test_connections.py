@@ -82,15 +82,15 @@ def test_sleeve_is_expected_with_encryption_and_without_wireguard() -> None:
             "# open UDP port 6784 between the two hosts (weave doctor there shows the command)",
         ),
         ("no heartbeats through UDP port 6785", "# open UDP port 6785 between the two hosts"),
-        ("this kernel has no WireGuard", "modprobe wireguard"),
-        ("all hosts need the same --port", "# on that host: weave relaunch --force --port=6783"),
-        ("packets get lost: set WEAVE_MTU lower on all hosts", "WEAVE_MTU=1280 weave relaunch"),
+        ("this kernel has no WireGuard", "run: modprobe wireguard"),
+        ("all hosts need the same --port", "On that host, run: weave relaunch --force --port=6783"),
+        ("packets get lost: set WEAVE_MTU lower on all hosts", "run: WEAVE_MTU=1280 weave relaunch"),
     ],
 )
 def test_vxlan_errors_have_a_fix(reason: str, fix: str) -> None:
     narrow = router(link(name="sleeve", mtu=838, vxlan=reason))
     (finding,) = (entry for entry in check_connections(narrow, mtu=838, underlay_mtu=1500) if entry.fix)
-    assert finding.fix.startswith(fix)
+    assert not finding.fix.commands and fix in str(finding.fix)
 
 
 @pytest.mark.parametrize(
@@ -103,9 +103,9 @@ def test_vxlan_errors_have_a_fix(reason: str, fix: str) -> None:
         ),
         (
             "connection timed out",
-            "ping -c 3 10.0.0.2  # open TCP port 6783 there to this host"
-            " (weave doctor there shows the command),"
-            " or: weave forget 10.0.0.2:6783",
+            "ping -c 3 10.0.0.2  # Open TCP port 6783 there to this host"
+            " (weave doctor there shows the command)."
+            "  # Or this host can stop dialling it for good. For that, run: weave forget 10.0.0.2:6783",
         ),
         (
             "no working forwarders to x",
@@ -115,7 +115,7 @@ def test_vxlan_errors_have_a_fix(reason: str, fix: str) -> None:
 )
 def test_connection_errors_have_a_fix(info: str, fix: str) -> None:
     findings = check_connections(router(link("failed", info)), mtu=None, underlay_mtu=1500)
-    assert [finding.fix for finding in findings if finding.fix] == [fix]
+    assert [str(finding.fix) for finding in findings if finding.fix] == [fix]
 
 
 _MISMATCH = "Unable to decrypt TCP msg: the password of the peer is not ours"
@@ -138,7 +138,7 @@ _MISMATCH = "Unable to decrypt TCP msg: the password of the peer is not ours"
 def test_absent_host_is_explained(seconds: int, refusal: str, verdict: Verdict, message: str) -> None:
     (finding,) = check_absent_hosts(absent_host_report(seconds=seconds, refusal=refusal))
     assert (finding.verdict, finding.message) == (verdict, message)
-    assert ("weave rmpeer host7" in finding.fix) == (verdict is Verdict.WARNING)
+    assert ("weave rmpeer host7" in str(finding.fix)) == (verdict is Verdict.WARNING)
 
 
 def test_dialed_host_is_left_to_check_connections_until_it_is_gone() -> None:

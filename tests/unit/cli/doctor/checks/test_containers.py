@@ -5,6 +5,7 @@ import os
 import pytest
 from pytest_mock import MockerFixture
 
+from tests.advice import decided
 from tests.fakes.docker_engine import FakeEngine
 from tests.unit.cli.doctor.checks.support import list_problems, stub
 from weave_cli.cli.doctor.checks import containers
@@ -43,7 +44,7 @@ def test_container_with_a_larger_mtu_than_its_bridge(
     mocker.patch.object(containers, "find_larger_mtus", return_value=[larger])
     (finding,) = containers.check_mtus(FakeEngine().client, [stub(name="a", pid=os.getpid())])
     assert finding.message == "container a has an MTU of 1500, but its network allows 1450"
-    assert remedy in finding.fix
+    assert remedy in str(finding.fix)
 
 
 WEAVE, SHOP, RED = (
@@ -57,7 +58,7 @@ def _list_fixes(*, connected: frozenset[str], is_running: bool) -> list[str]:
     findings = check_overlaps(
         FakeEngine().client, "web", dict((SHOP, WEAVE, RED)), connected, is_running=is_running
     )
-    return [finding.fix for finding in findings]
+    return [decided(finding.fix) for finding in findings]
 
 
 def test_fix_disconnects_the_network_that_failed_to_connect() -> None:

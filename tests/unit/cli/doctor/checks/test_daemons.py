@@ -36,7 +36,8 @@ def test_daemons(mocker: MockerFixture, changes: dict[str, Any], expected: list[
     )
     assert list_problems(findings) == expected
     assert (
-        "proxy" not in changes or findings[2].fix == "docker logs weaveproxy; weave relaunch --recreate proxy"
+        "proxy" not in changes
+        or str(findings[2].fix) == "docker logs weaveproxy; weave relaunch --recreate proxy"
     )
 
 
@@ -114,7 +115,7 @@ def test_doctor_names_disk_and_file() -> None:
     assert nearly_full.verdict is Verdict.WARNING
     assert nearly_full.message == "disk /dev/vda1 is full, /weavedb/weave.db is on it"
     now = check_storage({**FULL, "FreeBytes": 3 << 20, "Error": "cannot write /weavedb/weave.db: it is full"})
-    assert now.verdict is Verdict.FAILURE and "/dev/vda1" in now.fix
+    assert now.verdict is Verdict.FAILURE and "/dev/vda1" in str(now.fix)
     assert now.message == "disk /dev/vda1 has 3 MB left: cannot write /weavedb/weave.db: it is full"
     assert describe_storage(FULL) == nearly_full.message
 
@@ -141,4 +142,6 @@ def test_plain_launch_is_advised_only_if_no_secret_can_be_lost(
     mocker: MockerFixture, changes: dict[str, Any], fixes: list[str]
 ) -> None:
     mocker.patch.multiple(daemons, is_plugin_listening=lambda: False, find_proxy=lambda: None)
-    assert [finding.fix for finding in daemons.check_daemons(make_context(report=None, **changes))] == fixes
+    assert [
+        str(finding.fix) for finding in daemons.check_daemons(make_context(report=None, **changes))
+    ] == fixes

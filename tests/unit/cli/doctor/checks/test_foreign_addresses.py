@@ -4,6 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from tests.advice import decided
 from weave_cli.cli.doctor.checks import foreign_addresses
 from weave_cli.cli.doctor.findings import Verdict
 from weave_cli.host.netlink.links import Link
@@ -48,7 +49,7 @@ def test_what_weave_and_the_operator_configure_is_not_reported(check):
 def test_a_link_local_address_is_only_a_note(check):
     (finding,) = check({_EXPOSURE: "169.254.1.2/16"}, {"weave-tap": "169.254.0.0/16"})
     assert finding.verdict is Verdict.NOTE
-    assert finding.fix.startswith(f"ip -4 address flush dev {_EXPOSURE} to 169.254.1.2/32  #")
+    assert decided(finding.fix) == f"ip -4 address flush dev {_EXPOSURE} to 169.254.1.2/32"
 
 
 def test_connmans_default_route_is_a_warning_whose_fix_restarts_nothing(check):
@@ -56,4 +57,4 @@ def test_connmans_default_route_is_a_warning_whose_fix_restarts_nothing(check):
     (finding,) = check({"weave-tap": "169.254.1.2/16"}, {"weave-tap": "0.0.0.0/0"}, [connman])
     assert finding.verdict is Verdict.WARNING
     assert "has added route 0.0.0.0/0 on weave-tap" in finding.message
-    assert finding.fix.startswith("edit  # then reboot")
+    assert decided(finding.fix, "needs a reboot") == "edit"

@@ -16,7 +16,7 @@ FOREIGN = make("blog", "redis", 3, "proxy")
 
 def advise(own: ContainerRecord, answer: str) -> list[str]:
     findings = find_hidden_services(APP, [APP, FOREIGN], [APP, FOREIGN, own], lambda _: [answer])
-    return [finding.fix for finding in findings]
+    return [str(finding.fix) for finding in findings]
 
 
 def test_the_advised_name_is_one_that_the_other_project_lacks() -> None:

@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 from pytest_mock import MockerFixture
 
+from tests.advice import decided
 from tests.fakes.mesh_reports import mesh_report
 from tests.fakes.router_http import CannedRouterApi
 from tests.unit.cli.doctor.checks.support import list_problems, make_context, stub
@@ -118,11 +119,34 @@ def test_ranges(
 ) -> None:
     api.answers["GET /network"] = (200, "[]")
     mocker.patch.object(subnets, "list_routes", return_value=[(parse_cidr(route), "br-0123456789ab")])
+    mocker.patch.object(host, "read_info", return_value={})
     (finding,) = check_ranges(make_context(report=report))
     assert list_problems([finding]) == expected
-    command, _, remark = finding.fix.partition("#")
-    assert "docker network rm" not in command
+    command, _, remark = str(finding.fix).partition("#")
+    assert not command
     assert ("docker network rm 0123456789ab" in remark) == (f"the route {route}" in finding.message)
+
+
+@pytest.mark.parametrize(
+    ("route", "pools", "suggested"),
+    [
+        ("10.0.0.0/8", [], "198.18.0.0/15"),
+        ("10.40.0.0/16", [], "10.64.0.0/12"),
+        ("10.40.0.0/16", ["10.64.0.0/11"], "10.96.0.0/12"),
+    ],
+)
+def test_another_range_is_a_decision_and_avoids_dockers_pools(
+    api: CannedRouterApi, mocker: MockerFixture, route: str, pools: list[str], suggested: str
+) -> None:
+    api.answers["GET /network"] = (200, "[]")
+    mocker.patch.object(subnets, "list_routes", return_value=[])
+    info = {"DefaultAddressPools": [{"Base": base, "Size": 24} for base in pools]}
+    mocker.patch.object(host, "read_info", return_value=info)
+    peer = PeerFacts(name="", nickname="host2", skew_s=0, overlaps=((parse_cidr(route), "wg0"),))
+    (finding,) = check_ranges(make_context(peers=[peer]))
+    assert not finding.fix.commands
+    assert "narrow it on host2" in finding.fix.comments[0].text
+    assert decided(finding.fix, "discards").endswith(f"--ipalloc-range={suggested}")
 
 
 def test_route_that_overlaps_with_a_shared_network_is_found(

@@ -3,6 +3,7 @@ from __future__ import annotations
 import pytest
 
 from tests.unit.cli.doctor.checks.support import list_problems, stub
+from weave_cli.base.fixes import NO_FIX, Safe, paste
 from weave_cli.cli.doctor.checks.leftovers import find_leftovers
 
 
@@ -19,10 +20,14 @@ from weave_cli.cli.doctor.checks.leftovers import find_leftovers
 )
 def test_leftovers(port: str, tests: list[str], is_launched: bool, expected: list[str]) -> None:
     links = [stub(name="weave", index=1, master=None), stub(name=port, index=2, master=1)]
-    assert list_problems(find_leftovers(links, tests, is_launched=is_launched)) == expected
+    assert (
+        list_problems(find_leftovers(links, tests, paste(Safe.RESUME), is_launched=is_launched)) == expected
+    )
 
 
 def test_port_of_an_exited_process_is_not_called_harmless() -> None:
     """A container with `--net=container:OWNER` keeps the interface after the address is released."""
-    (finding,) = find_leftovers([stub(name="vethwepl9999999", index=2, master=1)], [], is_launched=True)
+    (finding,) = find_leftovers(
+        [stub(name="vethwepl9999999", index=2, master=1)], [], NO_FIX, is_launched=True
+    )
     assert "duplicate address" in finding.why

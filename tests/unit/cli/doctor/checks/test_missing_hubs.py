@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.advice import decided
 from weave_cli.cli.doctor.checks.missing_hubs import find_missing_hub
 from weave_cli.engine.facts import NetworkEndpoint
 
@@ -34,8 +35,10 @@ def test_verdict(row, other_host, verdict):
     findings = list(find_missing_hub("edge", spokes, [_HOST, _HOST | other_host], is_internal=False))
     assert [finding.verdict.label for finding in findings] == verdict.split()
     if verdict == "warning":
-        assert findings[0].fix.startswith("# If traefik is meant to be a hub")
-        assert findings[0].fix.endswith("works.weave.hub=true --alias=proxy --ip=10.48.0.2 edge traefik")
+        assert not findings[0].fix.commands
+        assert decided(findings[0].fix, "If traefik is meant to be a hub").endswith(
+            "works.weave.hub=true --alias=proxy --ip=10.48.0.2 edge traefik"
+        )
 
 
 @pytest.mark.parametrize(("port", "verdict"), [(80, "warning"), (22, "note")])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from tests.advice import decided
 from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.mesh_reports import mesh_report
 from weave_cli.attach.address_fixes import format_container_restart
@@ -38,7 +39,7 @@ def test_the_fix_for_another_host_does_nothing_when_pasted_here() -> None:
     ]
     command = "weave doctor"
     (finding,) = check_networks(FakeEngine().client, report)
-    assert finding.fix == f"# on far: {command}"
+    assert str(finding.fix) == f"# on far: {command}"
     headline, *lines = draw_hosts(report, width=60)
     assert "PROBLEMS  1 of 2 hosts" in headline and f"run: {command}" in " ".join(" ".join(lines).split())
     assert make_overview(report, [])["networks"][0]["problems"][0]["fix"] == command
@@ -57,9 +58,11 @@ def test_no_fix_removes_the_operators_local_network() -> None:
     }
     report["NetworkProblems"] = [problem]
     (finding,) = check_networks(FakeEngine().client, report)
-    assert finding.fix.startswith("# To keep both")
+    assert str(finding.fix).startswith("# To keep both")
     command = "docker stop app && docker network rm proxy && weave network wait proxy; docker start app"
-    assert finding.fix.endswith(f"run on here: {command}")
+    assert decided(finding.fix) == command
     without_docker = make_overview(report, [])["networks"][0]["problems"][0]["fix"]
-    assert without_docker == finding.fix.replace(command, "weave doctor")
-    assert format_container_restart(FakeEngine().client, "app", "proxy", [problem]) == "docker restart app"
+    assert decided(without_docker, "To keep both") == "weave doctor"
+    assert (
+        str(format_container_restart(FakeEngine().client, "app", "proxy", [problem])) == "docker restart app"
+    )

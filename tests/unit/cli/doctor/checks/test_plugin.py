@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 from pytest_mock import MockerFixture
 
+from tests.advice import decided
 from tests.unit.cli.doctor.checks.support import CONTAINER, list_problems, make_context, stub
 from weave_cli.cli.doctor.checks import plugin
 from weave_cli.cli.doctor.checks.plugin import check_plugin
@@ -52,7 +53,30 @@ def test_plugin(
         networks, list_our_networks=lambda _: our_networks, list_named=lambda *_: our_networks
     )
     mocker.patch.object(plugin, "read_engine_facts", return_value=stub(directory_to_correct=""))
+    mocker.patch.object(plugin, "_ENDPOINT_DELAY_S", 0)
+    mocker.patch.object(lookup, "list_container_rows", return_value=[])
     assert list_problems(check_plugin(make_context(plugin=CONTAINER if runs else None))) == expected
+
+
+@pytest.mark.parametrize(
+    ("later", "containers", "commands"),
+    [
+        ("ep-1", [], ["docker network disconnect -f weave db"]),
+        ("ep-1", ["/db"], []),
+        ("ep-2", [], []),
+        ("4711", [], []),
+    ],
+)
+def test_only_a_lasting_endpoint_whose_name_no_container_has_is_a_leftover(
+    mocker: MockerFixture, later: str, containers: list[str], commands: list[str]
+) -> None:
+    first, second = ([stub(name="weave", attached=[stub(id=key, name="db")])] for key in ("ep-1", later))
+    mocker.patch.object(plugin, "_ENDPOINT_DELAY_S", 0)
+    mocker.patch.object(networks, "list_our_networks", return_value=second)
+    mocker.patch.object(
+        lookup, "list_container_rows", return_value=[{"Names": [name]} for name in containers]
+    )
+    assert [decided(finding.fix) for finding in plugin._check_endpoints(stub(), first)] == commands
 
 
 @pytest.mark.parametrize("mounted", [CONTAINERS_MOUNT, "/weave/host/d/containers"])

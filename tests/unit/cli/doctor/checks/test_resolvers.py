@@ -34,7 +34,9 @@ def test_verdict_depends_on_evidence(
     findings = list(check_clients([client], _WEAVE, [default], lambda server, _: server == _FORWARDER))
     assert [finding.verdict.label for finding in findings] == verdict.split()
     for finding in findings:
-        assert f"dns: {_WEAVE}" in finding.fix and ("dns-default" in finding.fix) == (default != _WEAVE)
+        assert f"dns: {_WEAVE}" in str(finding.fix) and ("dns-default" in str(finding.fix)) == (
+            default != _WEAVE
+        )
 
 
 @pytest.mark.parametrize(("servers", "count"), [([], 1), ([_WEAVE], 1), (["10.48.0.0"], 0)])
@@ -50,6 +52,6 @@ def test_internal_network_has_its_own_address_for_weavedns(
     networks = {"db": {"Internal": True, "Options": {"works.weave.network": "key"}}}
     client = read_client(details, networks, {"db.weave.local"}, str(tmp_path))
     findings = check_clients([client], _WEAVE, [_WEAVE], lambda *_: False)
-    assert [(finding.verdict.label, finding.fix.split()[-1]) for finding in findings] == count * [
+    assert [(finding.verdict.label, str(finding.fix).split()[-1]) for finding in findings] == count * [
         ("note", "--dns=10.48.0.0.")
     ]

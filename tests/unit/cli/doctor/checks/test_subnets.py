@@ -22,8 +22,8 @@ def _make_entry(subnet: str, *, is_excluded: bool = False) -> NetworkEntry:
     ("host", "device", "seen", "why", "fix"),
     [
         ("this host", "br-0123456789ab", "network blog", "on both", "docker network rm blog"),
-        ("host2", "br-0123456789ab", "network 0123456789ab", "on both", "# on host2, create"),
-        ("host2", "docker_gwbridge", "docker_gwbridge", "cannot start there", "# on host2, stop"),
+        ("host2", "br-0123456789ab", "network 0123456789ab", "on both", "On host2, run: docker network rm"),
+        ("host2", "docker_gwbridge", "docker_gwbridge", "cannot start there", "on host2, run: docker"),
         ("this host", "docker0", "default bridge", "weaveDNS", "# run 'weave network rm proxy'"),
         ("this host", "tun0", "the route", "behind that route", "# run 'weave network rm proxy'"),
     ],
@@ -37,7 +37,7 @@ def test_the_consequence_depends_on_the_device(
         stub(), [network], _RANGE, [HostRoute(host, parse_cidr("198.18.0.0/16"), device)]
     )
     assert list_problems([finding]) == ["ranges.routes warning"]
-    assert seen in finding.message and why in finding.why and fix in finding.fix
+    assert seen in finding.message and why in finding.why and fix in str(finding.fix)
 
 
 @pytest.mark.parametrize(

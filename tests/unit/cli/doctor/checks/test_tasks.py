@@ -12,4 +12,4 @@ def test_failing_task_is_named_with_the_log_of_its_daemon():
     findings = list(check_tasks(make_context(report=report, plugin=replace(CONTAINER, name="weaveplugin"))))
     assert list_problems(findings) == ["daemons.task warning"]
     assert findings[0].message == "the plugin's task 'cleanup' keeps failing: KeyError: 'Id'"
-    assert findings[0].fix.startswith("docker logs weaveplugin ")
+    assert str(findings[0].fix).startswith("docker logs weaveplugin ")

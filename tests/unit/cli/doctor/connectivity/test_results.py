@@ -131,7 +131,7 @@ def test_the_advice_on_lost_large_packets_respects_the_minimum_of_ipv6(has_ipv6:
         _FINE, router={**mesh_report(2)["Router"], "Mtu": {"HasIpv6": has_ipv6, "Value": 1450}}
     )
     loss = diagnose("host2", probes("mtu"), evidence)
-    assert ("or less" in loss.fix) is not has_ipv6
+    assert ("try less" in str(loss.fix)) is not has_ipv6
 
 
 @pytest.mark.parametrize(

@@ -366,5 +366,5 @@ def test_doctor_gives_an_unambiguous_name(network, name, advice):
     local = [_APP, container("blog", "redis", _FOREIGN, "proxy"), container("blog", "app", _FOREIGN, "proxy")]
     known = [*local, container("shop", "redis", _OWN, network, name=name)]
     (finding,) = find_hidden_services(_APP, local, known, lambda _: [_FOREIGN])
-    assert advice in finding.fix
+    assert advice in str(finding.fix)
     assert not list(find_hidden_services(_APP, local, known, lambda _: [_OWN]))

@@ -1,0 +1,23 @@
+"""A decision does nothing in an interactive zsh either, which by default has no comments."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.advice import decided
+from tests.lab.hosts import LabHost
+from tests.unit.base.test_fixes import NAMES, make_fix
+from weave_cli.cli.output.wrapping import wrap_fix
+
+_PASTE = 'cd "$(mktemp -d)" && setsid -w zsh -f -i >/dev/null 2>&1; ls; rm -r "$PWD"'
+
+
+@pytest.mark.parametrize("is_terminal", [True, False])
+def test_zsh_runs_no_part_of_a_decision(
+    host: LabHost, monkeypatch: pytest.MonkeyPatch, is_terminal: bool
+) -> None:
+    monkeypatch.setattr("sys.stdout.isatty", lambda: is_terminal)
+    monkeypatch.setenv("COLUMNS", "60")
+    for name in NAMES:
+        assert host.run(_PASTE, stdin=wrap_fix("   ", make_fix(name)) + "\n") == "", name
+    assert host.run(_PASTE, stdin=decided(make_fix("web")) + "\n").split() == ["first", "fourth", "second"]
