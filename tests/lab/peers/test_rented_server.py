@@ -184,7 +184,7 @@ def test_shop_gets_a_new_server(
     starts = home.run(_STARTS)
 
     lost.power_off()
-    steps = read_guide("backup.md", "Replacing a lost host")
+    steps = [step for block in (0, 1) for step in read_guide("backup.md", "Replacing a lost host", block)]
     follow(steps, {"home": home, "server": server}, OLDNAME=lost.name, SERVER_ADDRESS=server.ip)
     _wait_for_site(server, home)
 
