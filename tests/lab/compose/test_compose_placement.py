@@ -78,7 +78,7 @@ def test_web_keeps_its_database(joined_pair: tuple[LabHost, LabHost]) -> None:
     for host in (far, near):
         write(host, "compose.yaml", updated)
         run(host, _UPDATE)
-    assert near.run("docker exec placement-web-1 printenv VERSION") == "2"
+    assert "VERSION=2" in near.run("docker inspect placement-web-1")
     assert read(near) == "original"
     assert "placement-web-1" not in far.run("docker ps -a")
 
