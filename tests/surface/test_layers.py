@@ -113,6 +113,7 @@ PURE = (
     "weave_cli.cli.doctor.connectivity.results",
     "weave_cli.cli.doctor.findings",
     "weave_cli.cli.forward.limited_targets",
+    "weave_cli.engine.plugin_handshake",
     "weave_cli.lifecycle.planner",
     "weave_cli.lifecycle.rollback",
     "weave_cli.lifecycle.finish",
