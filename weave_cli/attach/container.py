@@ -205,7 +205,8 @@ def find_present(
         if isinstance(spec, Fixed) and spec.cidr != cidr:
             raise UsageError(
                 f"{name} is already on that network, with {cidr}, and cannot have {spec.cidr} as well",
-                hint="Docker can replace the address: 'docker network disconnect', then"
+                hint="Docker can replace the address, which ends its connections and drops its aliases:"
+                " 'docker network disconnect', then"
                 " 'docker network connect --ip'.",
                 code=Code.BAD_ADDRESS,
             )

@@ -175,7 +175,8 @@ def _read_container(client: Docker, component: Component, copy: ContainerCopy) -
     if password is None and has_password(config["Cmd"] or ()):
         raise StoreError(
             f"container {copy['name']} has lost its password",
-            hint=f"Run 'docker rm -f {copy['name']}', then launch with the password or a token.",
+            hint="Removing it discards its options, and you must launch with the password or a token."
+            f" To go ahead, run 'docker rm -f {copy['name']}'.",
         )
     return _Launched(component, values, peers, password)
 

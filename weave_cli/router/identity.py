@@ -64,8 +64,9 @@ def keep_shared_range(options: RouterOptions, store: Store, journal: SqliteJourn
         raise UsageError(
             f"this host shares the address range {stored} with others, and cannot change to"
             f" {options.address_range} on its own",
-            hint="To keep the range, omit --ipalloc-range. To change it, run 'weave reset --keep-config' on"
-            f" all hosts, then on each: weave relaunch --force --ipalloc-range={options.address_range}",
+            hint="To keep the range, omit --ipalloc-range. A change discards all addresses and shared"
+            " networks. To go ahead, run 'weave reset --keep-config' on all hosts, then on each"
+            f" 'weave relaunch --force --ipalloc-range={options.address_range}'.",
             code=Code.BAD_ADDRESS,
         )
     log.info("keeping the address range %s, which other hosts share", stored)

@@ -256,7 +256,7 @@ def _refuse_if_exposed(api: RouterClient, name: str) -> None:
     if hosts:
         raise RouterError(
             f"network {name} is exposed on {', '.join(sorted(hosts))}",
-            hint=f"Run 'weave hide --network {name}' there first.",
+            hint=f"Each must first give up its access to the network, with 'weave hide --network {name}'.",
         )
 
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
-from weave_cli.base.docker_service import STOP_EFFECT, find_docker_service
+from weave_cli.base.docker_service import advise_on_docker_restart
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import HostError
 from weave_cli.base.interrupts import FINISHED, uninterruptible
@@ -191,8 +191,7 @@ def plan_reset(reporter: Reporter) -> Iterator[Edit]:
 
 def report_restart(reporter: Reporter) -> None:
     reporter.notice(
-        f"Docker needs a restart to use the changed name servers: {find_docker_service().restart}."
-        f" Unless live-restore is on, that stops its containers, {STOP_EFFECT}.",
+        f"Docker needs a restart to use the changed name servers: {advise_on_docker_restart()}",
         NoticeCode.RESTART_NEEDED,
     )
 

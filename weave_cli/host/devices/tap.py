@@ -115,7 +115,10 @@ def _attach_hint(name: str, error: OSError) -> str | None:
     if error.errno == errno.EBUSY:
         return "Another program has it open. Is a second router running?"
     if error.errno == errno.EINVAL:
-        return f"Another device has that name. Remove it with `ip link del {name}`."
+        return (
+            "Another device has that name. Deleting it cuts off what uses it."
+            f" If nothing does, run 'ip link del {name}'."
+        )
     if error.errno == errno.EPERM:
         return NEEDS_ROOT
     return None

@@ -102,7 +102,7 @@ def ensure_tunnel(wanted: TunnelSettings, mtu: int) -> Tunnel:
     if link.kind != "wireguard":
         raise HostError(
             f"network device {TUNNEL_DEVICE} exists but is not a WireGuard device",
-            hint=f"Remove it: ip link del {TUNNEL_DEVICE}",
+            hint=f"Deleting it cuts off what uses it. If nothing does, run 'ip link del {TUNNEL_DEVICE}'.",
             code=Code.KERNEL,
         )
     set_link(link, f"set up {TUNNEL_DEVICE}", mtu=mtu)

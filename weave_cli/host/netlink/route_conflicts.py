@@ -49,12 +49,14 @@ class Route(NamedTuple):
 
 
 class RouteConflictError(HostError):
-    """Traffic for the subnet would go the wrong way. `command` is the remedy, if there is a safe one."""
+    """Traffic for the subnet would go the wrong way. `command` is the remedy, if there is one."""
 
     def __init__(self, message: str, command: str = "") -> None:
         self.command = command
-        remedy = f"Run '{command}', also at each boot" if command else "Remove the route"
-        super().__init__(message, hint=f"{remedy}, or create the network with another subnet.")
+        remedy = "remove the route, if no other traffic needs it"
+        if command:
+            remedy = f"override your routing rules for it with '{command}', also at each boot"
+        super().__init__(message, hint=f"Create the network with another subnet, or {remedy}.")
 
 
 def check_routes(own: Cidr, device: str) -> None:

@@ -245,7 +245,8 @@ def _check_network(client: Docker, name: str, reporter: Reporter) -> None:
             raise own_containers.NameInUseError(
                 f"cannot launch the plugin: a network named {name} already exists (driver {network.driver})",
                 hint="Choose another name with --mesh-network-name."
-                f" If it is unused: docker network rm {reference}",
+                f" Removing that network deletes its settings."
+                f" If it is unused, run 'docker network rm {reference}'.",
             )
         if not network.is_our_default:
             reporter.notice(
@@ -266,7 +267,8 @@ def check_swarm(client: Docker) -> None:
     if existing is not None and existing.version is None:
         raise own_containers.NameInUseError(
             f"plugin {SWARM_DRIVER} already exists and was not created by weave",
-            hint=f"If it is unused: docker plugin rm -f {SWARM_DRIVER}",
+            hint="Removing it breaks the networks that use it."
+            f" If it is unused, run 'docker plugin rm -f {SWARM_DRIVER}'.",
         )
 
 

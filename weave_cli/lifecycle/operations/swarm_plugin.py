@@ -128,7 +128,8 @@ def remove_managed_plugin(session: Session) -> None:
         names = " ".join(network.name for network in remaining)
         session.reporter.notice(
             f"Networks of the swarm stay: {names}. If this host is a manager, Docker waits 15 s per network"
-            f" for their plugin at startup. If no host needs them: docker network rm {names}",
+            f" for their plugin at startup. Removing them affects the whole swarm."
+            f" If no host needs them, run 'docker network rm {names}'.",
             NoticeCode.NETWORK_KEPT,
         )
 
@@ -153,8 +154,8 @@ def explain_kept_plugin(in_use: Sequence[WeaveNetwork]) -> str:
     users = "; ".join(f"{network.name}: {_format_attached(network)}" for network in in_use)
     return (
         f"WARNING: plugin {SWARM_DRIVER} stays enabled, because containers are attached ({users}).\n"
-        "Docker would wait at least 15 s for each of them that stops. To disable it anyway:"
-        f" docker plugin disable -f {SWARM_DRIVER}"
+        "Docker would wait at least 15 s for each of them that stops. To disable it anyway,"
+        f" run 'docker plugin disable -f {SWARM_DRIVER}'."
     )
 
 

@@ -187,7 +187,8 @@ class Store:
         if version not in (0, _VERSION):
             raise StoreError(
                 f"{self.path} was written by another version of weave (format {version}, not {_VERSION})",
-                hint="Launch that version, or run 'weave reset --keep-config' to start over.",
+                hint="Launch that version. Or, to discard this host's addresses and start over,"
+                " run 'weave reset --keep-config'.",
             )
 
     def _write(self, statements: Sequence[Statement]) -> None:

@@ -121,7 +121,7 @@ async def test_later_route_is_reported_and_the_interface_stays(mesh, caplog):
     (status,) = await host.call("PUT", "/exposure/shop", allow_from="192.168.1.0/24")
     assert status["Error"] == (
         "subnet 10.32.1.0/24 overlaps with this host's route 10.32.1.0/25."
-        " Remove the route, or create the network with another subnet."
+        " Create the network with another subnet, or remove the route, if no other traffic needs it."
     )
     assert list_addresses(host) == ["10.32.1.1/24"]
     await asyncio.sleep(25)

@@ -58,7 +58,10 @@ def test_error_names_an_unknown_format(path: Path) -> None:
         database.execute("PRAGMA user_version=99")
     with pytest.raises(StoreError, match=r"another version of weave \(format 99, not 1\)") as caught:
         Store(path)
-    assert caught.value.hint == "Launch that version, or run 'weave reset --keep-config' to start over."
+    assert caught.value.hint == (
+        "Launch that version. Or, to discard this host's addresses and start over,"
+        " run 'weave reset --keep-config'."
+    )
 
 
 def test_error_names_a_missing_table(path: Path) -> None:

@@ -174,7 +174,7 @@ def _find_overlaps(context: CheckContext, ip_range: Cidr) -> Iterator[Finding]:
     for host, route, device in routes:
         if route.network.overlaps(ip_range.network):
             bridge = find_network_id(device)
-            keep = advise(f"If containers need no machine of that route in {ip_range}, narrow it on {host}.")
+            keep = advise(f"If that route need not cover {ip_range}, narrow it on {host}.")
             yield (warning if context.is_launched else failure)(
                 "ranges.routes",
                 f"the range {ip_range} overlaps with the route {route} of {host} ({device})",
