@@ -33,7 +33,8 @@ from weave_cli.net.join_messages import (
     seal_request,
 )
 from weave_cli.net.join_token import JOIN_HEADER, Dial, Token
-from weave_cli.router_api.report.advice import SET_CLOCK, describe_skew
+from weave_cli.router_api.report.advice import describe_skew
+from weave_cli.router_api.report.decisions import advise_on_clock
 
 _CONNECT_TIMEOUT_S: Final = 3.0
 _RESPONSE_TIMEOUT_S: Final = 15.0
@@ -123,8 +124,8 @@ class JoinClient:
         response = self._accept_inviter(sealed, token.dial) if token.dial else self._find_inviter(sealed)
         if (refusal := response.get("refusal")) == Refusal.CLOCK:
             skew = describe_skew(request.clock - response["clock"])
-            message = f"this host's clock is {skew} the inviter's; correct the wrong one: {SET_CLOCK}"
-            raise WeaveError(message, code=Code.CLOCK_SKEW)
+            hint = f"To correct it: {advise_on_clock('On the host whose clock is wrong')}"
+            raise WeaveError(f"this host's clock is {skew} the inviter's", hint=hint, code=Code.CLOCK_SKEW)
         if refusal == Refusal.NOT_MEMBER:
             hint = f"{RESET_COST} To join with this token, first run {advise_on_token(read_only_networks())}."
             raise WeaveError("this host is no longer a member", hint=hint, code=Code.OTHER_NETWORK)
