@@ -29,6 +29,10 @@ ADVICE_FOR_COPIES: Final = (
     "On a copy of another host, first run 'weave stop-router', or the reset locks the original out."
 )
 
+_TAKEOVER_COST: Final = (
+    "If this host is a copy, taking its addresses over would duplicate those of the original."
+)
+
 
 class Handover:
     """Hands this host's addresses over. Other steps run while the gossip spreads."""
@@ -107,7 +111,7 @@ def _warn_if_missed(session: Session, report: Report, verb: str) -> None:
         argument = identify_owner(owner, list_owners(report["IPAM"], owner.name))
         session.reporter.notice(
             f"No other host is connected, so this host's addresses {verb} left behind.\n"
-            f"Unless this host is a copy, run on one of the other hosts: weave rmpeer {argument}",
+            f"{_TAKEOVER_COST} Otherwise, run 'weave rmpeer {argument}' on one of the other hosts.",
             NoticeCode.NOT_HANDED_OVER,
         )
 
@@ -115,8 +119,8 @@ def _warn_if_missed(session: Session, report: Report, verb: str) -> None:
 def _warn(session: Session, reason: str) -> None:
     """Print the fix without the router's help, which alone knows whether there are other hosts."""
     session.reporter.notice(
-        f"{reason}\nIf the mesh has other hosts, and this host is not a copy, run on one of them:"
-        f" weave rmpeer {_read_nickname()}",
+        f"{reason}\n{_TAKEOVER_COST} Otherwise, if the mesh has other hosts,"
+        f" run 'weave rmpeer {_read_nickname()}' on one of them.",
         NoticeCode.NOT_HANDED_OVER,
     )
 

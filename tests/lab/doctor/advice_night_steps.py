@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+from tests.advice import decided
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.compose import compose_plugin
 from tests.lab.doctor.advice_scene import NAMES, OUTSIDE, Scene, list_fixes, paste
@@ -14,7 +15,7 @@ from tests.lab.firewalls import install_firewalls, start_firewalld
 from tests.lab.hosts import LabHost
 from tests.lab.networks.shared import problems
 from tests.lab.operations import start
-from weave_cli.base.docker_service import RESTART_EFFECT, STOP_EFFECT
+from weave_cli.base.docker_service import RESTART_COST, STOP_EFFECT
 from weave_cli.base.names import BRIDGE_VETH_PREFIX, TUNNEL_DEVICE
 from weave_cli.router_api.report.address_conflicts import advise_on_overlap
 from weave_cli.router_api.report.advice import advise_on_refused_change
@@ -69,8 +70,8 @@ def replace_a_fixed_address(scene: Scene) -> None:
     host.run(f"curl -fsS --unix-socket /run/weave/router.sock -X DELETE http://localhost/ip/{fixed}")
     start(peer, "rival", f"--init --net=weave --ip {fixed}")
     (fix,) = list_fixes(host, "containers.address")
-    assert fix.startswith("docker network disconnect weave scratch"), fix
-    host.run(fix)
+    assert decided(fix).startswith("docker network disconnect weave scratch"), fix
+    host.run(decided(fix))
     assert host.run(_ADDRESS) != fixed
     peer.run("docker rm -f rival")
 
@@ -85,7 +86,7 @@ def remove_a_stopped_service(scene: Scene) -> None:
     start(host, "shop-app", f"{service}=app {labels}=shop")
     host.run("docker kill shop-redis")
     (fix,) = list_fixes(host, "containers.stopped-service")
-    assert host.run(fix.partition("delete it with its files: ")[2]) == "shop-redis"
+    assert host.run(decided(fix, "deletes its files")) == "shop-redis"
     host.run("docker rm -f shop-app")
     peer.run("docker rm -f other-redis")
 
@@ -101,8 +102,8 @@ def remove_named_devices_and_sockets(scene: Scene) -> None:
     host.run(f"ip link set $(ls /sys/class/net/weave/brif | grep ^{BRIDGE_VETH_PREFIX}) nomaster")
     path = "/run/docker/plugins/other.sock"
     host.run(f"python3 -c 'import socket; socket.socket(socket.AF_UNIX).bind(\"{path}\")'")
-    for fix in list_fixes(host, "plugin.foreign-socket", "devices.detached"):
-        host.run(fix.rpartition(": ")[2])
+    socket_fix, port_fix = list_fixes(host, "plugin.foreign-socket", "devices.detached")
+    host.run(f"{decided(socket_fix)} && {decided(port_fix, 'apart')}")
     assert BRIDGE_VETH_PREFIX not in host.run("ip link")
     host.run(f"! test -e {path} && ip link del lan0")
 
@@ -148,8 +149,7 @@ def change_the_default_subnet(scene: Scene) -> None:
     host = scene.host
     output = host.run("weave relaunch --ipalloc-default-subnet=10.33.0.0/16 2>&1", timeout=LIMIT_S)
     fix = output.partition("To change it: ")[2].splitlines()[0]
-    assert "then connect them again" in fix
-    host.run(fix, timeout=LIMIT_S)
+    host.run(decided(fix, "connect them again"), timeout=LIMIT_S)
     connect_again(host, "weave")
     assert host.run(_ADDRESS).startswith("10.33.")
 
@@ -196,7 +196,7 @@ def replace_a_fixed_address_during_a_conflict(scene: Scene) -> None:
     peer.run("weave network rm back && weave network create --internal --subnet 10.60.4.0/24 back")
     host.run("docker start weave")
     until(lambda: problems(host) == [("back", host.name, "blocked")], 60, "the conflict is known")
-    host.run(host.run("python3 -", stdin=_PRINT_REPLACEMENT), timeout=LIMIT_S)
+    host.run(decided(host.run("python3 -", stdin=_PRINT_REPLACEMENT)), timeout=LIMIT_S)
     assert host.run("docker network inspect -f '{{.Internal}}' back") == "true"
     assert "10.60.4.77" not in host.run("docker inspect scratch")
 
@@ -205,7 +205,7 @@ def restart_docker(scene: Scene) -> None:
     host = scene.host
     assert STOP_EFFECT in host.run("weave dns-default enable --fallback 192.0.2.53 2>&1")
     (finding,) = (row for row in diagnose(host) if row["code"] == "dns.default")
-    assert RESTART_EFFECT in finding["why"] and finding["mend"] == "systemctl restart docker"
+    assert decided(finding["mend"], RESTART_COST) == "systemctl restart docker"
     host.restart_engine()  # this host has no systemd
     host.sh("weave doctor --wait 120s", timeout=LIMIT_S)
     start_again(host)

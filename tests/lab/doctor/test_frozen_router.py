@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from typing import Final
 
-from tests.advice import covers
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 from tests.lab.operations import at_once
@@ -24,7 +23,6 @@ _COMMANDS: Final = (
 _PATIENCE_S: Final = 40
 
 
-@covers("daemons.router: will wait for it")
 def test_status_and_doctor_say_that_it_hangs_and_how_to_restart_it(launched_host: LabHost) -> None:
     host = launched_host
     host.run(f"kill -STOP {find_pid(host, 'weave')}")

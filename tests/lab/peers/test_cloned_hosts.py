@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.advice import decided
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.copies import copy_host
 from tests.lab.hosts import Lab, LabHost
@@ -42,7 +43,10 @@ def test_cloned_host_is_refused_until_it_rejoins(
         until(lambda host=host: message in host.run("weave status"), 60, f"{host.name} reports the conflict")  # type: ignore[misc]
         findings = json.loads(host.sh("weave doctor -o json").stdout)["data"]["findings"]
         (conflict,) = [finding for finding in findings if finding["code"] == "names.copy"]
-        assert (conflict["verdict"], conflict["mend"]) == ("failure", f"weave rejoin  # on {copy.ip}")
+        assert (conflict["verdict"], decided(conflict["mend"], f"On {copy.ip}")) == (
+            "failure",
+            "weave rejoin",
+        )
         assert not [finding for finding in findings if "rmpeer" in str(finding["mend"])], findings
     wait_for_connections(host1, 1, timeout=60)
     refused = copy.sh("docker run --rm --net=weave busybox true")
@@ -110,7 +114,7 @@ def test_removed_host_rejoins_with_its_containers(two_hosts: tuple[LabHost, LabH
     host2.run("docker start weave")
     until(lambda: "host1 has taken over" in host2.run("weave status"), 60, "host2 reports the takeover")
     output = host2.sh("weave doctor").stdout
-    assert "fix: weave rejoin" in output and "rmpeer" not in output
+    assert "run: weave rejoin" in output and "rmpeer" not in output
     assert "run 'weave rejoin' here" in host2.sh("docker run --rm --net=weave busybox true").stderr
 
     rejoined = host2.sh("weave rejoin", timeout=120)

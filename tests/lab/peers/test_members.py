@@ -210,7 +210,7 @@ def test_a_member_with_a_password_file_keeps_its_key_when_it_joins(lab: Lab) -> 
     wait_for_mesh(one, two)
 
     line = one.run("weave invite").replace("launch", "launch-router")
-    assert_refused(three.sh(line), "no longer a member; first run 'weave reset'")
+    assert_refused(three.sh(line), "To join with this token, first run 'weave reset'")
     three.run(f"weave reset && {line}", timeout=120)
     wait_for_mesh(*hosts)
 

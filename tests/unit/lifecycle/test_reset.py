@@ -168,7 +168,7 @@ def test_reset_without_a_connection_prints_the_fix(engine, settings, api, force)
     engine.add_ours("weave")
     api.answers["GET /report"] = report_with_share(1)
     (notice,) = apply(plan_reset, engine, settings, force=force).notices
-    assert notice.endswith("Unless this host is a copy, run on one of the other hosts: weave rmpeer host1")
+    assert notice.endswith("Otherwise, run 'weave rmpeer host1' on one of the other hosts.")
 
 
 @pytest.mark.parametrize("report", [report_with_share(1, gone=()), report_with_share(1, Refusal="a copy")])

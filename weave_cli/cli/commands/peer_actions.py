@@ -120,7 +120,7 @@ def _warn_about_membership(peer: str, settings: Settings) -> None:
             if peer in (member["Name"], member["NickName"]) and not member["IsInMesh"]:
                 get_output().notice(
                     f"{member['NickName'] or peer} is still a member of the encrypted mesh."
-                    f" To lock it out: weave revoke {member['Name']}",
+                    f" To lock it and its backups out for good, run 'weave revoke {member['Name']}'.",
                     NoticeCode.NOTE,
                 )
 
