@@ -64,6 +64,13 @@ class Internet:
     def stop_authority(self) -> None:
         self.host.run("kill -KILL $(cat /tmp/pebble.pid)")
 
+    @contextmanager
+    def block_authority(self) -> Iterator[None]:
+        rule = "INPUT -p tcp --dport 14000 -j REJECT --reject-with tcp-reset"
+        self.host.run(f"iptables -I {rule}")
+        yield
+        self.host.run(f"iptables -D {rule}")
+
     def disconnect_clients(self) -> None:
         """Close the ACME server's connections, so that its clients must look up its name again."""
         connections = "-Ht state established sport 14000"

@@ -76,8 +76,9 @@ def test_a_server_publishes_a_site_at_home_and_reaches_nothing_else(
             assert upload.result() == f"received {_UPLOAD_S}"
         assert find_pid(home, "photos-db-1") == database
 
+        with internet.block_authority():
+            check_sites_return(internet, server, home)
         check_renewal_without_weave(internet, server)
-        check_sites_return(internet, server, home)
         check_server_reaches_nothing_else(internet, server, home)
         check_edge_with_isolation(internet, server, home)
 
@@ -142,7 +143,6 @@ def check_renewal_without_weave(internet: Internet, server: LabHost) -> None:
 
 def check_sites_return(internet: Internet, server: LabHost, home: LabHost) -> None:
     """Without the ACME server, only the stored certificates can be valid."""
-    internet.stop_authority()
     in_project(server, "docker compose up -d --force-recreate")
     for host in (server, home):
         host.power_off()
@@ -180,6 +180,8 @@ def check_edge_with_isolation(internet: Internet, server: LabHost, home: LabHost
     """With Traefik as a hub, the sites work after edge was created again with --isolate-containers."""
     in_project(home, "docker rm -f client && docker compose down")
     in_project(server, "docker rm -f intruder && docker compose down")
+    # Soon after a power cut, a host can count as a user of the network for another minute.
+    until(lambda: home.name not in server.run("weave network ls edge"), 120, "home has left edge")
     (create,) = re.findall(r"^server\$ (weave network create .+)$", GUIDE, re.MULTILINE)
     created = server.sh(f"weave network rm edge && {create} --isolate-containers", timeout=120)
     warning = "WARNING: network edge was created again"
