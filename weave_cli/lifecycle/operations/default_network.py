@@ -10,6 +10,7 @@ from weave_cli.base.busy_containers import collect_busy
 from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.escaping import quote_word
+from weave_cli.base.fixes import decide
 from weave_cli.base.names import MESH_DRIVER, MULTICAST_OPTION
 from weave_cli.base.reporter import Reporter
 from weave_cli.deploy import flags
@@ -62,13 +63,16 @@ def _warn_about_users_network(session: LaunchSession, wanted: NetworkSpec) -> No
     """Warn about the options that do not apply, because weave never recreates a network of the user."""
     name = session.config.network_name
     subnet = session.config.get("router", flags.IPALLOC_DEFAULT_SUBNET) and wanted.subnet
+    fix = decide(
+        "Removing it deletes its settings, and you must disconnect its containers first",
+        f"docker network rm {quote_word(name)} && weave relaunch",
+    )
     for network in networks.list_named(session.client, name):
         for option, actual in ((subnet, network.subnet), (wanted.subnet6, network.subnet6)):
             if option and option != actual:
                 session.reporter.notice(
                     f"WARNING: network {name} does not get the subnet {option}, because weave did not"
-                    " create it.\nTo change it, disconnect its containers and run:"
-                    f" docker network rm {quote_word(name)} && weave relaunch",
+                    f" create it.\nTo change it: {fix}",
                     NoticeCode.NETWORK_KEPT,
                 )
 
