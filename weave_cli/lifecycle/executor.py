@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from contextlib import nullcontext
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, nullcontext, suppress
 from functools import partial
 
 from weave_cli.base.errors import HostError, WeaveError
 from weave_cli.base.interrupts import uninterruptible
+from weave_cli.deploy.host_config import HostConfig, read_config
 from weave_cli.engine.docker_retry import DockerRetry
+from weave_cli.host.system.liveness import DAEMONS, remove_liveness_files
 from weave_cli.lifecycle.session import Session
 from weave_cli.lifecycle.steps import Step
 
@@ -16,7 +18,7 @@ from weave_cli.lifecycle.steps import Step
 def execute(session: Session, steps: Iterable[Step], retry: DockerRetry | None = None) -> WeaveError | None:
     """Run the steps. Returns the first error of an independent group, and raises that of any other step."""
     errors: dict[str, WeaveError] = {}
-    with session.router_switch:
+    with session.router_switch, _forgetting_unwanted_daemons():
         for step in list(steps):  # planning may refuse the command, so it must end before the first step
             if step.group in errors:
                 continue
@@ -31,6 +33,19 @@ def execute(session: Session, steps: Iterable[Step], retry: DockerRetry | None =
                 errors[step.group] = error
                 session.router_switch.__exit__(type(error), error, None)
     return next(iter(errors.values()), None)
+
+
+@contextmanager
+def _forgetting_unwanted_daemons() -> Iterator[None]:
+    """Keep the router from missing a daemon that the steps have turned off, or failed to launch."""
+    try:
+        yield
+    finally:
+        with suppress(WeaveError):
+            config = read_config() or HostConfig()
+            for daemon in DAEMONS:
+                if not config.should_run(daemon):
+                    remove_liveness_files(daemon)
 
 
 def run_step(session: Session, step: Step) -> None:

@@ -8,12 +8,15 @@ import os
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from functools import partial
+from pathlib import Path
 
 from weave_cli import __version__
+from weave_cli.base.host_files import HOST_FILES
 from weave_cli.base.settings import read_settings
 from weave_cli.daemon.plugin_options import PluginOptions
 from weave_cli.daemon.program import run_daemon
 from weave_cli.daemon.unix_sockets import take_systemd_sockets
+from weave_cli.host.system.liveness import announce_liveness, liveness_file
 from weave_cli.plugin.listener import DriverSocket, listen
 from weave_cli.plugin.options import read_options
 
@@ -33,6 +36,9 @@ def main(arguments: Sequence[str], early: Mapping[str, DriverSocket]) -> int:
 async def _serve(sockets: dict[str, DriverSocket], options: PluginOptions, stop: asyncio.Event) -> None:
     log.info("weave plugin %s, process %d", __version__, os.getpid())
     with ExitStack() as stack:
+        if not options.managed:
+            root = HOST_FILES if HOST_FILES.is_dir() else Path("/")
+            stack.callback(announce_liveness(liveness_file("plugin", options.http_address, root)).cancel)
         if (path := options.mesh_socket) and path not in sockets:
             sockets[path] = listen(path)
             stack.callback(sockets[path].unlink, path)

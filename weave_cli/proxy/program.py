@@ -17,6 +17,7 @@ from weave_cli.daemon.program import run_daemon
 from weave_cli.daemon.proxy_options import ProxyOptions
 from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import cancel, in_thread
+from weave_cli.host.system.liveness import announce_liveness, liveness_file
 from weave_cli.host.system.run_directory import keep_router_linked
 from weave_cli.net.proxy_listeners import parse_listen_address
 from weave_cli.proxy.http.exchange import Rewriter
@@ -39,6 +40,7 @@ def main(arguments: Sequence[str]) -> int:
 async def _serve(options: ProxyOptions, stop: asyncio.Event) -> None:
     settings = read_settings()
     log.info("weave proxy %s, process %d", __version__, os.getpid())
+    liveness = announce_liveness(liveness_file("proxy", options.http_address, on_host("/")))
     places = [parse_listen_address(text) for text in options.listen]
     context = None
     if options.tlscert is not None and options.tlskey is not None:
@@ -55,6 +57,7 @@ async def _serve(options: ProxyOptions, stop: asyncio.Event) -> None:
         log.info("listening on %s", ", ".join(map(str, places)))
         parameters = [("address", address) for address in addresses]
         tasks = [
+            liveness,
             supervise("beacon", partial(beacon.serve, partial(announce, addresses))),
             supervise("MTU of containers", partial(keep_mtus, settings)),
             supervise("router's socket", partial(keep_router_linked, options.http_address, on_host("/"))),

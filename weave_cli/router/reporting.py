@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 
 from weave_cli import __version__
 from weave_cli.base.clock import ToUnix
-from weave_cli.base.connection_failures import INCOMPATIBILITIES, PASSWORD_MISMATCHES
+from weave_cli.base.connection_failures import DIAL_FAILURES, INCOMPATIBILITIES, PASSWORD_MISMATCHES
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.names import TAP_DEVICE, VXLAN_DEVICE, PeerName, format_peer_name
 from weave_cli.router.context import RouterContext
@@ -178,8 +178,11 @@ def _list_connections(
 def _list_targets(
     node: MeshNode, departed: Container[str], now: float, to_unix: ToUnix
 ) -> Iterator[LocalConnection]:
-    """Yield the targets that have no connection."""
+    """Yield the targets that have no connection, unless their host is connected in the other IP family."""
+    connected = {connection.other_address for connection in node.connections() if connection.established}
     for target in node.targets():
+        if target.address in connected and (target.failure is None or target.failure.code in DIAL_FAILURES):
+            continue
         entry: LocalConnection = {
             "Address": target.address,
             "Outbound": True,

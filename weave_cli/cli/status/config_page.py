@@ -12,6 +12,7 @@ from weave_cli.cli.output.result import Output
 from weave_cli.deploy.config_values import NAMES, format_values, redact_values
 from weave_cli.deploy.host_config import HostConfig, read_config
 from weave_cli.deploy.legacy import find_config
+from weave_cli.deploy.start_advice import FIRST_LAUNCH
 from weave_cli.engine.client import open_docker
 
 
@@ -51,7 +52,5 @@ def _read() -> HostConfig:
                 raise
             config = stored
     if config == HostConfig():
-        raise HostError(
-            "this host has no stored configuration", hint="'weave launch' stores it.", code=Code.ROUTER_ABSENT
-        )
+        raise HostError("this host has no stored configuration", hint=FIRST_LAUNCH, code=Code.ROUTER_ABSENT)
     return config

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from rich.cells import cell_len
@@ -17,14 +17,7 @@ from weave_cli.router_api.report.host_states import Host, HostState, list_hosts
 from weave_cli.router_api.report.mesh import ROUND_TRIP, LocalConnection
 from weave_cli.router_api.report.networks import describe_with_fix
 from weave_cli.router_api.report.reports import Report
-from weave_cli.router_api.report.summary import (
-    describe_versions,
-    list_affected,
-    list_duplicate_problems,
-    list_local_problems,
-    list_notes,
-    summarize,
-)
+from weave_cli.router_api.report.summary import describe_versions, list_notes, reach_verdict
 
 #: Up to this many healthy hosts get a line each.
 _MAX_HEALTHY_ROWS: Final = 4
@@ -43,25 +36,20 @@ _STYLES: Final = {
 
 
 def draw_hosts(
-    report: Report, pending: Sequence[str] = (), *, width: int, colour: bool = False
+    report: Report, pending: Sequence[str] | None = (), *, width: int, colour: bool = False
 ) -> Iterator[str]:
     """Yield a summary line, then hosts with problems, then healthy hosts."""
-    hosts = list_hosts(report)
-    local = [*list_local_problems(report), *pending]
+    verdict = reach_verdict(report, pending)
+    hosts = verdict.hosts
     networks = report.get("NetworkProblems", [])
-    is_healthy, summary = summarize(hosts, local, list_affected(report))
-    if is_healthy:
-        headline = [styled("OK", "good"), styled(summary)]
+    if verdict.is_healthy:
+        headline = [styled("OK", "good"), styled(verdict.summary)]
     else:
-        headline = [styled("PROBLEMS", "bad"), styled(summary), styled(_MORE)]
+        headline = [styled("PROBLEMS", "bad"), styled(verdict.summary), styled(_MORE)]
         spare = min(width, _HEADLINE_WIDTH) - sum(map(len, headline)) - 2 * _GAP
         headline[1].pad_right(max(0, spare))
     yield from render(make_table([headline], gap=_GAP), colour=colour)
-    for problem in (
-        *list_duplicate_problems(report),
-        *local,
-        *map(describe_with_fix, networks[:_MAX_PROBLEMS]),
-    ):
+    for problem in (*verdict.problems, *map(describe_with_fix, networks[:_MAX_PROBLEMS])):
         yield from wrap_prose(escape_line(problem), width)
     healthy = [host for host in hosts if host.state is HostState.OK]
     unhealthy = [host for host in hosts if host.state is not HostState.OK]
@@ -75,8 +63,14 @@ def draw_hosts(
     if len(healthy) > _MAX_HEALTHY_ROWS:
         yield f"{len(healthy)} {'more' if listed else 'other'} hosts: {_describe_healthy(healthy)}"
     for note in filter(None, (*list_notes(hosts), describe_versions(report))):
-        lines = wrap_prose(escape_line(note), width - len("note: "))
-        yield from render(make_table([("note:", Text("\n".join(lines)))], gap=1))
+        yield from _draw_remark("note:", note, width)
+    for subject in verdict.unchecked:
+        yield from _draw_remark("not checked:", subject, width)
+
+
+def _draw_remark(label: str, text: str, width: int) -> Iterable[str]:
+    lines = wrap_prose(escape_line(text), width - len(label) - 1)
+    return render(make_table([(label, Text("\n".join(lines)))], gap=1))
 
 
 def draw_connections(report: Report, *, width: int, colour: bool = False) -> Iterator[str]:

@@ -1,18 +1,16 @@
-"""`weave status -o json`, built from the router's report."""
+"""`weave status -o json`, built from the router's report. A page imports what only it needs."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Mapping
-from typing import Any, Final
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Final
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import RouterError
 from weave_cli.base.names import MESH_NETWORK, SWARM_DRIVER
 from weave_cli.base.settings import Settings
-from weave_cli.cli.members.table import members_as_data
 from weave_cli.cli.output.result import Data, Output
-from weave_cli.cli.status.topology import HostLink, read_topology
 from weave_cli.deploy.status import DaemonStatus, read_daemon_status, read_report
 from weave_cli.router_api.container_records import Health
 from weave_cli.router_api.report.dns import Dns, DnsContainer, list_live_names, map_named_addresses
@@ -21,25 +19,31 @@ from weave_cli.router_api.report.ipam import Ipam, find_ring_state, list_owners
 from weave_cli.router_api.report.leaks import Leaks
 from weave_cli.router_api.report.limited_names import read_names
 from weave_cli.router_api.report.mesh import CONNECTION_STATES, Peer, PeerConnection
-from weave_cli.router_api.report.networks import ASK_DOCTOR, NetworkProblem, format_fix
+from weave_cli.router_api.report.networks import ASK_DOCTOR, NetworkProblem, describe_problem, format_fix
 from weave_cli.router_api.report.reports import Report, Storage
+from weave_cli.router_api.report.summary import reach_verdict
 from weave_cli.router_api.responses import NoAllocatorError, NoDnsError
 from weave_cli.router_api.sync import STATUS_TIMEOUT_S
 
+if TYPE_CHECKING:
+    from weave_cli.cli.status.topology import HostLink
 
-def emit_status(page: str, settings: Settings, output: Output) -> bool:
+
+def emit_status(
+    page: str, settings: Settings, output: Output, read_pending: Callable[[], Sequence[str] | None]
+) -> bool:
     """Emit a page or the overview, and return whether the router is ready."""
     try:
         report = read_report(settings, STATUS_TIMEOUT_S)
     except RouterError:
         if not page:  # the plugin and proxy may still be running
-            output.emit("Status", overview(None, read_daemon_status(settings)))
+            output.emit("Status", overview(None, read_daemon_status(settings), None))
         raise
     if page:
         kind, make_data = _PAGES[page]
         output.emit(kind, make_data(report))
     else:
-        output.emit("Status", overview(report, read_daemon_status(settings)))
+        output.emit("Status", overview(report, read_daemon_status(settings), read_pending()))
     if not report["Ready"]:
         output.fail(
             RouterError("the router is not ready yet", hint="Try again soon.", code=Code.ROUTER_NOT_READY)
@@ -47,11 +51,12 @@ def emit_status(page: str, settings: Settings, output: Output) -> bool:
     return report["Ready"]
 
 
-def overview(report: Report | None, services: DaemonStatus) -> dict[str, Any]:
+def overview(report: Report | None, services: DaemonStatus, pending: Sequence[str] | None) -> dict[str, Any]:
     """Return the data of `weave status`; components that are disabled or not running are null."""
     names = None if report is None else read_names(report)
     return {
         "ready": report is not None and report["Ready"],
+        "verdict": _verdict(report, pending),
         "version": None if report is None else report["Version"],
         "router": None if report is None else _router(report),
         "ipam": None if report is None or "IPAM" not in report else _ipam_overview(report["IPAM"]),
@@ -66,6 +71,20 @@ def overview(report: Report | None, services: DaemonStatus) -> dict[str, Any]:
         "proxy": {"addresses": list(services.proxy)} if services.proxy else None,
         "storage": None if report is None or "Storage" not in report else _storage(report["Storage"]),
         "swarmPlugin": {"driver": SWARM_DRIVER} if services.has_swarm_plugin else None,
+    }
+
+
+def _verdict(report: Report | None, pending: Sequence[str] | None) -> dict[str, Any]:
+    if report is None:
+        problem = "the router does not respond"
+        return {"healthy": False, "summary": problem, "problems": [problem], "unchecked": []}
+    verdict = reach_verdict(report, pending)
+    hosts = (f"{host.label} is {host.state}: {host.reason}" for host in verdict.hosts if host.needs_attention)
+    return {
+        "healthy": verdict.is_healthy,
+        "summary": verdict.summary,
+        "problems": [*verdict.problems, *map(describe_problem, report.get("NetworkProblems", ())), *hosts],
+        "unchecked": verdict.unchecked,
     }
 
 
@@ -162,6 +181,12 @@ def connections(report: Report) -> dict[str, Any]:
     return {"connections": rows}
 
 
+def members(report: Report) -> Data:
+    from weave_cli.cli.members.table import members_as_data
+
+    return members_as_data(report)
+
+
 def peers(report: Report) -> dict[str, Any]:
     """Return the data of `weave status peers`: each known peer with its connections."""
     return {
@@ -249,6 +274,8 @@ def ipam(report: Report) -> dict[str, Any]:
 
 def topology(report: Report) -> dict[str, Any]:
     """Return the data of `weave status topology`, with null for what this host cannot know."""
+    from weave_cli.cli.status.topology import read_topology
+
     mesh = read_topology(report)
     return {
         "self": mesh.own.name,
@@ -337,7 +364,7 @@ def _name(peer: Peer | PeerConnection) -> dict[str, str]:
 _PAGES: Final[Mapping[str, tuple[str, Callable[[Report], Data]]]] = {
     "targets": ("Targets", targets),
     "connections": ("Connections", connections),
-    "members": ("Members", members_as_data),
+    "members": ("Members", members),
     "peers": ("Peers", peers),
     "dns": ("Names", dns),
     "ipam": ("AddressShares", ipam),

@@ -11,7 +11,7 @@ import shlex
 import sys
 from collections.abc import Iterator
 from contextlib import suppress
-from functools import partial
+from functools import cache, partial
 from typing import Final, NamedTuple
 
 from weave_cli.base.error_codes import Code, NoticeCode
@@ -48,6 +48,7 @@ def emit_page(page: str, settings: Settings, output: Output) -> bool:
     """Print a page, or the overview if `page` is empty, and return whether the router is ready."""
     is_ready = True
     hangs = False
+    read_pending = cache(partial(_describe_pending, settings))
     if page == "config":
         from weave_cli.cli.status.config_page import emit_config
 
@@ -55,7 +56,7 @@ def emit_page(page: str, settings: Settings, output: Output) -> bool:
     elif output.is_json:
         from weave_cli.cli.status.json_output import emit_status
 
-        is_ready = emit_status(page, settings, output)
+        is_ready = emit_status(page, settings, output, read_pending)
     elif page:
         is_ready, text = _read_page(page, settings)
         (show_raw if is_ready else print_stderr)(text)
@@ -69,7 +70,7 @@ def emit_page(page: str, settings: Settings, output: Output) -> bool:
     # On a terminal, the overview has these in its host table, unless the router is down.
     lacks_table = not is_ready or output.is_json or not sys.stdout.isatty()
     if page == "config" or (not page and lacks_table and not hangs):  # the comparison calls the router
-        for message in _describe_pending(settings):
+        for message in read_pending() or ():
             output.notice(f"WARNING: {message}", NoticeCode.PENDING)
     if page == "connections":
         _warn_about_firewall(settings, output)
@@ -154,7 +155,7 @@ def _draw(page: str, settings: Settings) -> str:
     )
 
 
-def _describe_pending(settings: Settings) -> list[str]:
+def _describe_pending(settings: Settings) -> list[str] | None:
     from weave_cli.cli.status.pending import describe_pending
 
     return describe_pending(settings)

@@ -7,7 +7,9 @@ from typing import Final
 from weave_cli.attach.smaller_mtus import find_smaller_mtus
 from weave_cli.base.errors import WeaveError
 from weave_cli.base.secret_files import DamagedFileError
-from weave_cli.base.settings import Settings
+from weave_cli.base.settings import Settings, host_root
+from weave_cli.base.unix_connection import has_listener
+from weave_cli.deploy import services
 from weave_cli.deploy.host_config import read_config
 from weave_cli.engine.client import docker_api, open_docker
 from weave_cli.lifecycle.pending import read_pending
@@ -16,11 +18,15 @@ from weave_cli.lifecycle.pending import read_pending
 _TIMEOUT_S: Final = 1.0
 
 
-def describe_pending(settings: Settings) -> list[str]:
-    """Return a message for each. There are none without access to Docker and the configuration."""
+def describe_pending(settings: Settings) -> list[str] | None:
+    """Return a message for each; None without access to Docker and the configuration."""
     try:
         if read_config() is None:
-            return []
+            return None
+        if settings.endpoint.is_socket and not has_listener(settings.docker_socket):
+            return ["Docker is not running, so no container can start"]
+        if host_root() is not None and services.are_installed():  # a helper container cannot reach systemd
+            return None
         with docker_api(settings, "reach Docker", timeout_s=_TIMEOUT_S) as api:
             api.ping()
         client = open_docker(settings)
@@ -32,4 +38,4 @@ def describe_pending(settings: Settings) -> list[str]:
     except DamagedFileError as error:
         return [error.message]
     except (WeaveError, OSError):
-        return []
+        return None

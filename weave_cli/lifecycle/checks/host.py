@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import platform
+from contextlib import suppress
 
 from weave_cli.attach.route_overlap import find_overlap
 from weave_cli.base.error_codes import Code, NoticeCode
@@ -11,7 +12,7 @@ from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.names import DEFAULT_RANGE, TUN_CONTROL, find_network_id
 from weave_cli.base.reporter import Reporter
-from weave_cli.base.settings import MIN_KERNEL_VERSION, is_older
+from weave_cli.base.settings import MIN_KERNEL_VERSION, is_older, read_settings
 from weave_cli.host.devices.tap import is_tun_present
 from weave_cli.host.system.modules import make_modules_hint
 from weave_cli.host.system.user_namespace import PASS_TUN_ADVICE, is_in_user_namespace
@@ -27,6 +28,13 @@ def check_machine(reporter: Reporter) -> None:
             code=Code.NOT_LINUX,
         )
     if os.geteuid() != 0:
+        if _is_in_docker_group() and not os.path.exists(socket := read_settings().docker_socket):
+            # While Docker runs, such a user's commands run in a container, and never get here.
+            raise HostError(
+                f"Docker is not running: there is no socket {socket}",
+                hint="Start Docker. Until then, this command works only with sudo.",
+                code=Code.DOCKER_UNREACHABLE,
+            )
         raise HostError("weave must be run as root", hint="Try again with sudo.", code=Code.NOT_ROOT)
     release = platform.release()
     if is_older(release, MIN_KERNEL_VERSION):
@@ -34,6 +42,14 @@ def check_machine(reporter: Reporter) -> None:
             f"WARNING: kernel {release} is older than {MIN_KERNEL_VERSION}; weave may not work.",
             NoticeCode.KERNEL_OLD,
         )
+
+
+def _is_in_docker_group() -> bool:
+    import grp  # missing on Windows
+
+    with suppress(KeyError):
+        return grp.getgrnam("docker").gr_gid in (os.getegid(), *os.getgroups())
+    return False
 
 
 def check_tun() -> None:

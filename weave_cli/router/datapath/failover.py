@@ -59,8 +59,8 @@ class Failover:
                 self._apply(connection, switch.found_black_hole(overlay, reason))
             case Held(reason=reason) if overlay == SLEEVE:
                 self._apply(connection, switch.held(SLEEVE, reason))
-            case Held(reason=reason):
-                connection.set_fallback_code(FallbackCode.NO_HEARTBEATS)
+            case Held(reason=reason, is_stalled=is_stalled):
+                connection.set_fallback_code(FallbackCode.OTHER if is_stalled else FallbackCode.NO_HEARTBEATS)
                 self._sleeve.drive(connection.id, SleeveConnection.check_for_silence)
                 self._kernel.stop_forwarding(connection.id)
                 self._apply(connection, switch.held(overlay, reason))

@@ -13,7 +13,9 @@ from multidict import MultiMapping
 from weave_cli.base.clock import read_steady
 from weave_cli.base.escaping import escape_line, redact_passwords
 from weave_cli.base.host_port import join_host_port
+from weave_cli.base.names import HTTP_ADDRESS, MESH_NETWORK
 from weave_cli.daemon.supervision import list_failing_tasks
+from weave_cli.host.system.liveness import DAEMONS, MAX_AGE_S, liveness_file, read_age_s
 from weave_cli.host.system.tcp_owner import find_tcp_owner
 from weave_cli.router.http.parameters import list_values, read_form, text_response
 from weave_cli.router_api.report.advice import advise_on_refused_change
@@ -21,7 +23,8 @@ from weave_cli.router_api.report.reports import FailingTask, Plugin, Proxy, Refu
 
 log = logging.getLogger(__name__)
 
-_DAEMONS: Final = ("plugin", "proxy")
+#: After the router's start, running daemons register again within this time.
+_REGISTRATION_S: Final = 5.0
 #: Any local user can invent program names, so their number and length are limited.
 _MAX_PROGRAMS: Final = 16
 _MAX_LENGTH: Final = 120
@@ -37,8 +40,12 @@ class ApiClients:
     does in Weave Net 2.0 and later, where they are part of the router.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, http_address: str = HTTP_ADDRESS) -> None:
         self.refusals = RefusalLog()
+        self.default_network = MESH_NETWORK
+        """The name that the plugin last gave the automatic network in Docker."""
+        self._http_address = http_address
+        self._started_at = read_steady()
         self._daemons: dict[str, MultiMapping[Any]] = {}
         self._failing_tasks: dict[str, list[FailingTask]] = {}
         self._open_requests: set[asyncio.Event] = set()
@@ -63,6 +70,19 @@ class ApiClients:
         own = [_describe_task("router", entry.task, entry.error) for entry in list_failing_tasks()]
         if failing := [*own, *chain(*self._failing_tasks.values())]:
             report["FailingTasks"] = failing
+        self._add_liveness(report)
+
+    def _add_liveness(self, report: Report) -> None:
+        is_registration_due = read_steady() > self._started_at + _REGISTRATION_S
+        for daemon in DAEMONS:
+            age_s = read_age_s(liveness_file(daemon, self._http_address))
+            if age_s is None:
+                continue
+            if daemon not in self._daemons:
+                if is_registration_due or age_s > MAX_AGE_S:
+                    report.setdefault("MissingDaemons", []).append(daemon)
+            elif age_s > MAX_AGE_S:
+                report.setdefault("HangingDaemons", []).append(daemon)
 
     async def on_shutdown(self, _application: web.Application) -> None:
         """Finish open registrations, which would delay the shutdown."""
@@ -75,11 +95,12 @@ class ApiClients:
         `PUT /daemon/NAME` stays open until the daemon or the router stops.
         """
         name = request.match_info["name"]
-        if name not in _DAEMONS:
+        if name not in DAEMONS:
             raise web.HTTPNotFound
         details = await read_form(request)
         finished = asyncio.Event()
         self._daemons[name] = details
+        self.default_network = str(details.get("network") or self.default_network)
         self._failing_tasks.pop(name, None)
         self._open_requests.add(finished)
         try:

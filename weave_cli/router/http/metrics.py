@@ -1,7 +1,8 @@
 """`GET /metrics`: the report in Prometheus format.
 
-Names, labels and types match those of Weave Net 2.8, plus the host states. The client library is slow to
-import, so import this module only when the page is requested.
+Names, labels and types match those of Weave Net 2.8, plus the verdict and the host states.
+
+The client library is slow to import, so import this module only when the page is requested.
 """
 
 from __future__ import annotations
@@ -16,10 +17,11 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 from prometheus_client.registry import Collector
 
 from weave_cli.router_api.report.dns import Dns, list_live_names
-from weave_cli.router_api.report.host_states import HostState, list_hosts
+from weave_cli.router_api.report.host_states import HostState
 from weave_cli.router_api.report.ipam import Ipam, list_owners
 from weave_cli.router_api.report.mesh import Router
 from weave_cli.router_api.report.reports import Report
+from weave_cli.router_api.report.summary import reach_verdict
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 
@@ -77,7 +79,13 @@ def _connection_metrics(router: Router) -> Iterator[Metric]:
 
 
 def _host_metrics(report: Report) -> Iterator[Metric]:
-    hosts = list_hosts(report)
+    verdict = reach_verdict(report, pending=None)
+    yield GaugeMetricFamily(
+        "weave_healthy",
+        "1 if the status page says OK. Docker and the stored configuration are not checked.",
+        value=verdict.is_healthy,
+    )
+    hosts = verdict.hosts
     counts = GaugeMetricFamily("weave_hosts", "Number of other hosts.", labels=("state",))
     for state in HostState:
         counts.add_metric((state.name.lower(),), sum(host.state is state for host in hosts))

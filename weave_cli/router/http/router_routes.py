@@ -131,10 +131,11 @@ class RouterRoutes:
     async def overview(self, _request: web.Request) -> web.Response:
         router = self._router
         overview = make_overview(
-            router.report(),
+            self._read_full_report(),
             router.networks.networks(),
             router.ipv6_subnets.find(),
             router.network_status.list_exposures(),
+            self._clients.default_network,
         )
         return web.json_response(overview, headers={"Cache-Control": "no-store"})
 
@@ -142,11 +143,15 @@ class RouterRoutes:
         # Rarely needed, and the library costs memory and 0.1 s to import.
         from weave_cli.router.http.metrics import CONTENT_TYPE, metrics
 
-        return web.Response(body=metrics(self._router.report()), headers={"Content-Type": CONTENT_TYPE})
+        return web.Response(body=metrics(self._read_full_report()), headers={"Content-Type": CONTENT_TYPE})
 
-    async def report(self, request: web.Request) -> web.Response:
+    def _read_full_report(self) -> Report:
         report = self._router.report()
         self._clients.add_to(report)
+        return report
+
+    async def report(self, request: web.Request) -> web.Response:
+        report = self._read_full_report()
         if accepts_json(request):
             encode = partial(json.dumps, report, indent=4, ensure_ascii=False)
             is_large = len(report["Router"]["Peers"]) > _LARGE_MESH

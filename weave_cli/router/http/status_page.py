@@ -27,21 +27,14 @@ from weave_cli.net.ipv6 import find_ipv4
 from weave_cli.net.network_definition import Definition
 from weave_cli.net.roles import Role
 from weave_cli.router_api.report.dns import map_named_addresses
-from weave_cli.router_api.report.host_states import Host, list_hosts
+from weave_cli.router_api.report.host_states import Host
 from weave_cli.router_api.report.limited_names import describe_name_limit, read_names
 from weave_cli.router_api.report.mesh import Member, describe_joining
 from weave_cli.router_api.report.mesh_lines import choose_lines
 from weave_cli.router_api.report.networks import HostExposure, describe_reason, format_fix
 from weave_cli.router_api.report.outages import describe_outages
 from weave_cli.router_api.report.reports import Report
-from weave_cli.router_api.report.summary import (
-    describe_versions,
-    list_affected,
-    list_duplicate_problems,
-    list_local_problems,
-    list_notes,
-    summarize,
-)
+from weave_cli.router_api.report.summary import describe_versions, list_notes, reach_verdict
 from weave_cli.router_api.shared_networks import NetworkEntry
 
 
@@ -71,19 +64,19 @@ def make_overview(
     networks: Sequence[NetworkEntry],
     subnet6: Cidr | None = None,
     exposures: Mapping[str, Mapping[str, HostExposure]] | None = None,
+    default_network: str = MESH_NETWORK,
 ) -> dict[str, Any]:
     """Build the data that the status page shows.
 
     subnet6: the IPv6 subnet of the automatic network.
     exposures: by peer name and network.
+    default_network: the name of the automatic network in Docker.
     """
     router = report["Router"]
-    others = list_hosts(report)
-    problems = list(list_local_problems(report))
+    verdict = reach_verdict(report, pending=None)
+    others = verdict.hosts
     own = Host(key=router["Name"], label=router["NickName"], is_in_mesh=True)
     hosts = sorted([own, *others], key=lambda host: not host.needs_attention)
-    affected = list_affected(report) | ({own.key} if problems else set())
-    is_healthy, summary = summarize(others, problems, affected)
     lines = choose_lines(router, others)
     labels = {host.key: host.label for host in hosts if host.is_in_mesh}
     unlinked = defaultdict(list)
@@ -91,7 +84,7 @@ def make_overview(
         if first in labels and second in labels:
             unlinked[first].append(labels[second])
             unlinked[second].append(labels[first])
-    containers = _list_containers(report, _list_subnets(report, networks, subnet6))
+    containers = _list_containers(report, _list_subnets(report, networks, subnet6), default_network)
     ranges = _list_ranges(report)
     total = report["IPAM"]["RangeNumIPs"] if "IPAM" in report else 0
     members = {member["Name"]: member for member in router.get("Members", ())}
@@ -101,18 +94,19 @@ def make_overview(
     notes = (*list_notes(others), describe_versions(report), describe_outages(router.get("Outages")))
     return {
         "own": own.key,
-        "isHealthy": is_healthy,
-        "summary": summary,
+        "isHealthy": verdict.is_healthy,
+        "summary": verdict.summary,
         "about": " · ".join(about),
-        "problems": [*list_duplicate_problems(report), *problems],
+        "problems": verdict.problems,
+        "unchecked": verdict.unchecked,
         "notes": list(filter(None, (*notes, describe_name_limit(report)))),
-        "networks": _list_networks(report, networks, exposures or {}, labels),
+        "networks": _list_networks(report, networks, exposures or {}, labels, default_network),
         "lines": lines.pairs,
         "note": lines.note,
         "hosts": [
             {
                 **_describe(host),
-                **_describe_state(host, is_affected=host.key in affected),
+                **_describe_state(host, is_affected=host.key in verdict.affected),
                 "version": report.get("OtherVersions", {}).get(host.key, ""),
                 "containers": containers[host.key],
                 "networks": sorted({container["network"] for container in containers[host.key]} - {""}),
@@ -131,6 +125,7 @@ def _list_networks(
     networks: Sequence[NetworkEntry],
     exposures: Mapping[str, Mapping[str, HostExposure]],
     labels: Mapping[str, str],
+    default_network: str,
 ) -> list[dict[str, Any]]:
     """The automatic network, the shared ones, and removed ones that still have a problem."""
     facts = {MESH_NETWORK: [report["IPAM"]["DefaultSubnet"], "automatic"]} if "IPAM" in report else {}
@@ -149,7 +144,7 @@ def _list_networks(
     with_hubs = {entry.name for entry in networks if entry.definition.isolates_containers}
     return [
         {
-            "name": name,
+            "name": _name_network(name, default_network),
             "facts": facts[name],
             "problems": problems[name],
             "exposures": [
@@ -160,6 +155,11 @@ def _list_networks(
         }
         for name in sorted(facts, key=lambda name: not problems[name])
     ]
+
+
+def _name_network(name: str, default_network: str) -> str:
+    """Routers know the automatic network as `weave`, whatever each host calls it in Docker."""
+    return default_network if name == MESH_NETWORK else name
 
 
 def _list_facts(network: Definition) -> list[str]:
@@ -202,7 +202,7 @@ def _describe(host: Host) -> dict[str, Any]:
         "address": host.address,
         "isInMesh": host.is_in_mesh,
         "reason": host.reason,
-        "fix": host.fix.removeprefix("# "),
+        "fix": str(host.fix).removeprefix("# "),
         "path": host.path,
         "roundTrip": "" if host.round_trip_ms is None else f"{format_milliseconds(host.round_trip_ms)} ms",
     }
@@ -234,7 +234,7 @@ def _find_network(address: int, subnets: Sequence[tuple[str, Cidr]]) -> str:
 
 
 def _list_containers(
-    report: Report, subnets: Sequence[tuple[str, Cidr]]
+    report: Report, subnets: Sequence[tuple[str, Cidr]], default_network: str
 ) -> defaultdict[str, list[dict[str, Any]]]:
     """List the containers by host, with one entry per address.
 
@@ -251,12 +251,13 @@ def _list_containers(
     }
     containers = defaultdict(list)
     for (host, container, address), row in rows.items():
+        network = row.network or _find_network(parse_any_address(address), subnets)
         containers[host].append(
             {
                 "id": container[:12],
                 "names": row.names,
                 "address": address,
-                "network": row.network or _find_network(parse_any_address(address), subnets),
+                "network": _name_network(network, default_network),
                 "isHub": (host, address) in hubs,
                 "service": row.service,
                 "health": row.health,

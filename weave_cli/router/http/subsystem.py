@@ -19,7 +19,7 @@ class ApiSubsystem:
         changes = options.http_changes or (TcpChanges.NOBODY if options.control_sockets else TcpChanges.ROOT)
         is_on_host = any(path.startswith(RUN_DIRECTORY) for path in options.control_sockets)
         root_socket = control_socket(options.http_address) if is_on_host else None
-        self.clients = clients = ApiClients()
+        self.clients = clients = ApiClients(options.http_address)
         tcp_server = partial(ApiServer, router, may_wait_for=partial(may_come_later, options=options))
         self.servers = [ApiServer(router, path, clients=clients) for path in options.control_sockets]
         self.servers.append(
@@ -28,7 +28,9 @@ class ApiSubsystem:
         if options.status_address is not None:
             self.servers.append(tcp_server(options.status_address, is_read_only=True, clients=clients))
         if options.metrics_address is not None:
-            self.servers.append(tcp_server(options.metrics_address, is_read_only=True, has_only_metrics=True))
+            self.servers.append(
+                tcp_server(options.metrics_address, is_read_only=True, has_only_metrics=True, clients=clients)
+            )
 
     async def start(self) -> None:
         for server in self.servers:

@@ -124,5 +124,9 @@ class Report(TypedDict):
     """The programs whose changes the router refused; present only if there are any."""
     FailingTasks: NotRequired[list[FailingTask]]
     """The background tasks that keep failing; present only if there are any."""
+    MissingDaemons: NotRequired[list[str]]
+    """`plugin` and `proxy`, if they have ended without being turned off; present only if there are any."""
+    HangingDaemons: NotRequired[list[str]]
+    """`plugin` and `proxy`, if they run but do not respond; present only if there are any."""
     Storage: NotRequired[Storage]
     """The storage problem; present only while the router's disk is full or nearly full."""

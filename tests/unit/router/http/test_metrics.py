@@ -23,6 +23,7 @@ WEAVE_METRICS = {
     "weave_connection_terminations_total": "counter",
     "weave_outages_total": "counter",
     "weave_outage_seconds_total": "counter",
+    "weave_healthy": "gauge",
     "weave_hosts": "gauge",
     "weave_host_problem": "gauge",
     "weave_duplicate_addresses": "gauge",

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from tests.fakes.docker_engine import FakeEngine
+from tests.fakes.mesh_reports import mesh_report
 from tests.unit.router.networks.updates import US, A
 from weave_cli.cli.doctor.checks.duplicates import explain_duplicate
 from weave_cli.net.addresses import parse_address, parse_any_address, parse_cidr
@@ -16,7 +17,7 @@ from weave_cli.router.dns.records.table import RecordTable, StoredRecord
 from weave_cli.router.networks import duplicate_monitor
 from weave_cli.router.networks.duplicates import list_overlaps, list_suspects
 from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord
-from weave_cli.router_api.report.summary import list_affected, list_duplicate_problems, summarize
+from weave_cli.router_api.report.summary import list_duplicate_problems, reach_verdict
 
 SHOP = Definition(version=1, subnet="10.60.1.0/24", allocated_from="10.32.8.0/24")
 IP = "10.60.1.1"
@@ -75,7 +76,9 @@ def test_the_container_on_the_host_that_owns_the_address_keeps_it(host, owner, f
     host.put(A, "web", IP, "fd00::1")
     (problem,) = host.problems()
     assert problem.startswith(f"address {IP} is used by container ") and problem.endswith(f". On {fix}")
-    assert summarize([], [], list_affected(host.report()))[0] is False
+    assert not reach_verdict(
+        mesh_report(1) | {"DuplicateAddresses": host.report()["DuplicateAddresses"]}, ()
+    ).is_healthy
 
 
 @pytest.mark.parametrize("fields", [{"is_fixed": True}, {"network_name": ""}])

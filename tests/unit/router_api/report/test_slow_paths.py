@@ -6,7 +6,7 @@ import pytest
 
 from tests.fakes.mesh_reports import mesh_report, name_of
 from weave_cli.router_api.report.host_states import list_hosts
-from weave_cli.router_api.report.summary import summarize
+from weave_cli.router_api.report.summary import reach_verdict
 
 
 @pytest.mark.parametrize(
@@ -25,4 +25,4 @@ def test_the_note_names_the_cause(overlay: str, code: str, public: str, state: s
     report["Router"]["NatPeers"] = [{"Name": name_of(1), "Public": [public], "Own": []}]
     (host,) = list_hosts(report)
     assert (host.state, host.note.partition(",")[0]) == (state, note)
-    assert summarize([host], [])[0] == bool(note)
+    assert reach_verdict(report, ()).is_healthy == bool(note)

@@ -94,6 +94,8 @@ class Held:
     """The path is suspended: frames do not get through, but the overlay keeps trying."""
 
     reason: str
+    is_stalled: bool = False
+    """Whether the TCP connection, which carries the acknowledgements, is the cause instead of the path."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -376,14 +376,14 @@ class VxlanConnection:
         self._report_state()
         self._send_large(now)
 
-    def _hold(self, now: float, reason: str = "") -> None:
+    def _hold(self, now: float, reason: str = "", *, is_stalled: bool = False) -> None:
         reason = reason or reasons.describe_silence(
             self.neighbour,
             silence_s=now - (self._proven_at if self.is_working else self._unused_since),
             heard_ago_s=now - self._heard_at,
             error=self._send_error,
         )
-        self._events.append(Held(reason))
+        self._events.append(Held(reason, is_stalled))
         self._state = _State.HELD
         self._unused_since = now
         self._monitor.on_silence()

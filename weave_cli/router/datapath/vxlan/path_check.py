@@ -24,6 +24,8 @@ _FIRST_WAIT_S: Final = 0.125
 _ROUND_S: Final = 0.04
 #: With 20 % packet loss, one check in 400,000 loses this many heartbeats in a row.
 ROUNDS: Final = 8
+#: Without a check, one echo request tells whether the heartbeats or their acknowledgements are being lost.
+_RETRIES_BEFORE_ECHO: Final = 3
 
 
 @dataclass(slots=True)
@@ -39,6 +41,8 @@ class CheckedConnection(VxlanConnection):
     """A VXLAN path that can be checked on demand."""
 
     _check: _Check | None = None
+    #: Whether nothing has arrived over TCP since the last echo request.
+    _is_echo_outstanding = False
 
     def check(self, now: float) -> None:
         """Start a check, unless one is running or the path is not in use."""
@@ -47,6 +51,7 @@ class CheckedConnection(VxlanConnection):
             self._send_heartbeat(now)
 
     def receive_control(self, sub_tag: int, body: bytes, now: float) -> None:
+        self._is_echo_outstanding = False
         if sub_tag == SUB_TAG_ECHO_REQUEST:
             self._events.append(ControlReady(SUB_TAG_ECHO_REPLY, body[:4]))
         elif sub_tag == SUB_TAG_ECHO_REPLY:
@@ -70,8 +75,7 @@ class CheckedConnection(VxlanConnection):
         if (check := self._check) and check.due is not None and now >= check.due:
             self._send_heartbeat(now)
             check.due = None
-            check.request = self._number.to_bytes(4, "big")
-            self._events.append(ControlReady(SUB_TAG_ECHO_REQUEST, check.request))
+            check.request = self._request_echo()
 
     def _receive_reply(self, body: bytes, now: float) -> None:
         check = self._check
@@ -85,6 +89,21 @@ class CheckedConnection(VxlanConnection):
             lost_s = now - check.started_at
             self._hold(now, reasons.describe_loss(self.neighbour, lost_s, self._send_error, is_outbound=True))
 
-    def _hold(self, now: float, reason: str = "") -> None:
+    def _send_heartbeat(self, now: float) -> None:
+        super()._send_heartbeat(now)
+        if self.is_working and self._check is None and len(self._unacknowledged) == _RETRIES_BEFORE_ECHO:
+            self._request_echo()
+
+    def _request_echo(self) -> bytes:
+        request = self._number.to_bytes(4, "big")
+        self._is_echo_outstanding = True
+        self._events.append(ControlReady(SUB_TAG_ECHO_REQUEST, request))
+        return request
+
+    def _hold(self, now: float, reason: str = "", *, is_stalled: bool = False) -> None:
+        if not reason and self.is_working and self._is_echo_outstanding:
+            is_stalled = reasons.is_heard(now - self._proven_at, now - self._heard_at)
         self._check = None
-        super()._hold(now, reason)
+        super()._hold(
+            now, reasons.describe_stall(self.neighbour) if is_stalled else reason, is_stalled=is_stalled
+        )

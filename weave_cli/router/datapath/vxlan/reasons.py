@@ -47,8 +47,16 @@ def describe_silence(neighbour: Neighbour, *, silence_s: float, heard_ago_s: flo
     `silence_s` is the time since both directions worked, `heard_ago_s` the age of the neighbour's last
     heartbeat (infinite if there was none), and `error` the last network error for one of ours.
     """
-    is_outbound = heard_ago_s < max(silence_s - 4, silence_s / 2)
-    return describe_loss(neighbour, silence_s, error, is_outbound=is_outbound)
+    return describe_loss(neighbour, silence_s, error, is_outbound=is_heard(silence_s, heard_ago_s))
+
+
+def is_heard(silence_s: float, heard_ago_s: float) -> bool:
+    """Whether the neighbour's heartbeats kept arriving while ours were not acknowledged."""
+    return heard_ago_s < max(silence_s - 4, silence_s / 2)
+
+
+def describe_stall(neighbour: Neighbour) -> str:
+    return f"the TCP connection to {neighbour.label} has stalled, so no heartbeats are acknowledged"
 
 
 def describe_loss(

@@ -125,3 +125,27 @@ def test_path_to_an_earlier_release_is_held_only_after_the_usual_silence(pair: B
     assert pair.held() == []
     pair.send_traffic(10)
     assert len(pair.held()) == 2
+
+
+class StalledPair(BusyPair):
+    """While `is_stalled`, nothing arrives over TCP."""
+
+    is_stalled = False
+
+    def _deliver(self, name: str, other: str, event: object) -> None:
+        if not (self.is_stalled and isinstance(event, ControlReady)):
+            super()._deliver(name, other, event)
+
+
+@pytest.mark.parametrize("traffic_s", [0, 12])
+def test_a_stalled_tcp_connection_is_not_blamed_on_the_udp_port(traffic_s: int) -> None:
+    pair = StalledPair()
+    pair.start("a", "b")
+    pair.run_until(20)
+    pair.is_stalled = True
+    pair.send_traffic(traffic_s)
+    pair.run_until(60)
+    assert pair.held() == [
+        f"the TCP connection to {host} has stalled, so no heartbeats are acknowledged"
+        for host in ("host2", "host1")
+    ]
