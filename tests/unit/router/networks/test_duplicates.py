@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from tests.advice import decided
 from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.mesh_reports import mesh_report
 from tests.unit.router.networks.updates import US, A
@@ -87,7 +88,7 @@ def test_no_restart_is_advised_where_it_would_not_replace_the_address(host, fiel
     host.put(A, "web")
     (duplicate,) = host.report()["DuplicateAddresses"]
     assert (
-        explain_duplicate(FakeEngine().client, duplicate, [], None).fix
+        str(explain_duplicate(FakeEngine().client, duplicate, [], None).fix)
         == "# give container db another address"
     )
 
@@ -97,7 +98,7 @@ def test_an_outdated_network_is_replaced_instead(host):
     host.put(A, "web")
     problem = {"IsLocal": True, "Network": "shop", "State": "blocked", "Containers": ["db"]}
     (duplicate,) = host.report()["DuplicateAddresses"]
-    assert explain_duplicate(FakeEngine().client, duplicate, [problem], None).fix.startswith(
+    assert decided(explain_duplicate(FakeEngine().client, duplicate, [problem], None).fix).startswith(
         "docker stop db && weave network wait"
     )
 
@@ -108,7 +109,7 @@ def test_a_name_from_another_host_stays_text(host):
     host.put(A, "a;\nreboot")
     (duplicate,) = host.report()["DuplicateAddresses"]
     assert "\n" not in host.problems()[0] and "container a;" in host.problems()[0]
-    fix = explain_duplicate(FakeEngine().client, duplicate, [], None).fix
+    fix = str(explain_duplicate(FakeEngine().client, duplicate, [], None).fix)
     assert fix.startswith("# on host2: ") and "\n" not in fix
 
 
