@@ -13,9 +13,6 @@ _START_OVER: Final = "weave reset --keep-config && weave relaunch"
 RESET_COST: Final = (
     "A reset discards the host's addresses and disconnects its containers, so remove them first"
 )
-ADJUST_BY_PROXY: Final = decide(
-    "The proxy adjusts running containers, but stays part of this host's configuration", "weave launch-proxy"
-)
 
 
 def advise_on_starting_over(options: str = "", *, when: str = "To go ahead") -> Fix:

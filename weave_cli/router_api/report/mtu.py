@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple, NotRequired, TypedDict
 
-from weave_cli.base.fixes import Fix, Safe, advise, paste
+from weave_cli.base.fixes import Fix, Safe, advise, decide, paste
 from weave_cli.net.ipv6 import MIN_IPV6_MTU
-from weave_cli.router_api.report.decisions import ADJUST_BY_PROXY
 
 #: Restarting containers one by one does not help, because new ones get the MTU of those that run.
-ADJUST_CONTAINERS: Final = ADJUST_BY_PROXY + advise("Or stop all of them for ten seconds.")
+ADJUST_CONTAINERS: Final = decide(
+    "The proxy adjusts running containers, but stays part of this host's configuration", "weave launch-proxy"
+) + advise("Or stop all of them for ten seconds.")
 
 
 class PeerMtu(TypedDict):

@@ -126,7 +126,7 @@ def check_container_ndots(resolv_confs: Mapping[str, str], domain: str) -> Itera
 
 
 def advise_on_default_dns(action: str = "enable") -> Fix:
-    effect = "This changes the name servers of all containers without --dns"
+    effect = "'weave dns-default' changes the name servers of all containers without --dns"
     return advise_on_docker_restart(after=f"weave dns-default {action}", effect=effect)
 
 

@@ -208,6 +208,6 @@ def _advise_on_range(context: CheckContext, taken: Sequence[Cidr]) -> Fix:
             return advise(f"For a new mesh, add {option} to 'weave launch --encrypt'.")
         if context.config.get("router", flags.IPALLOC_DEFAULT_SUBNET):
             option += " --unset ipalloc-default-subnet"
-        fix = advise("Another range must be free on all hosts, and needs new shared networks.")
+        fix = advise("Or take a range that is free on all hosts, and create the shared networks again.")
         return fix + advise_on_starting_over(f" --force {option}", when="On all hosts")
     return advise("all hosts need an --ipalloc-range that overlaps with no route or address pool")
