@@ -49,7 +49,7 @@ from weave_cli.host.netlink.netns import read_interfaces
 from weave_cli.net.addresses import Cidr, format_address, parse_cidr
 from weave_cli.net.ipv6 import MIN_IPV6_MTU
 from weave_cli.router_api.report.address_use import UnrecordedAddress, UsedAddress, find_shared
-from weave_cli.router_api.report.decisions import ADJUST_BY_PROXY, advise_on_fixed_mtu
+from weave_cli.router_api.report.decisions import advise_on_fixed_mtu
 from weave_cli.router_api.report.ipam import Ipam
 from weave_cli.router_api.report.networks import NetworkProblem
 from weave_cli.router_api.sync import RouterClient
@@ -109,10 +109,9 @@ def _explain_mtu(client: Docker, container: str | None, larger: LargerMtu) -> Fi
     elif container and larger.port.startswith(_VETH_PREFIX):
         fix = advise_on_restart(client, [container])
     else:
-        setting = f'"mtu": {larger.bridge_mtu} in {find_docker_service().config_file}'
-        fix = ADJUST_BY_PROXY + advise_on_docker_restart(
-            when=f"For Docker's own network, after setting {setting}"
-        )
+        when = f'After setting "mtu": {larger.bridge_mtu} in {find_docker_service().config_file}'
+        fix = _START_PROXY + advise("The proxy lowers it. Or configure Docker's own network.")
+        fix += advise_on_docker_restart(when=when)
     name = container or f"on port {larger.port}"
     return warning(
         "containers.mtu",
