@@ -1,13 +1,9 @@
-"""Explains what is wrong with a connection to another host, and how to fix it.
-
-A fix can be pasted into a shell on this host. Remarks, alternatives, and commands that are only safe on
-another host go into a trailing comment, which may be all of it.
-"""
+"""Explains what is wrong with a connection to another host, and how to fix it."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from weave_cli.base.connection_failures import (
@@ -22,6 +18,7 @@ from weave_cli.base.connection_failures import (
 from weave_cli.base.control_socket import TcpChanges
 from weave_cli.base.durations import describe_duration
 from weave_cli.base.escaping import quote_argument
+from weave_cli.base.fixes import MODULE_COST, Fix, Safe, advise, decide, paste
 from weave_cli.base.host_port import host_of, split_host_port
 from weave_cli.base.names import MODULES_FILE
 from weave_cli.base.plurals import format_count
@@ -30,6 +27,15 @@ from weave_cli.net.addresses import is_ipv6
 from weave_cli.net.ipv6 import MIN_IPV6_MTU
 from weave_cli.net.join_advice import TAKE_BACK, advise_on_joining
 from weave_cli.router_api.report.connections import find_refusal
+from weave_cli.router_api.report.decisions import (
+    RESET_COST,
+    advise_on_clock,
+    advise_on_fixed_mtu,
+    advise_on_lost_host,
+    advise_on_rejoin,
+    advise_on_starting_over,
+)
+from weave_cli.router_api.report.decisions import SET_CLOCK as SET_CLOCK
 from weave_cli.router_api.report.lower_mtu import find_measured_mtu, guess_mtu, list_black_holes
 from weave_cli.router_api.report.mesh import FallbackCode, OverlayFallback, Router
 
@@ -38,16 +44,12 @@ class Advice(NamedTuple):
     """What an error means, and how to fix it."""
 
     meaning: str
-    fix: str
+    fix: Fix
 
 
-SET_CLOCK: Final = "timedatectl set-ntp true || chronyc makestep"
-#: Discards this host's addresses, but keeps its options, peers and secret.
-START_OVER: Final = "weave reset --keep-config && weave relaunch"
 NO_ADDRESS_FAMILY: Final = (FailureCode.NO_IPV4, FailureCode.NO_IPV6)
-ADD_ADDRESS_FAMILY: Final = "# give one of the two hosts an address of the other family"
+ADD_ADDRESS_FAMILY: Final = advise("give one of the two hosts an address of the other family")
 _SEE_DOCTOR: Final = "weave doctor there shows the command"
-_REMOVE_FIRST: Final = "discards this host's addresses, so remove its containers first"
 _FIRST_WITH_WIREGUARD: Final = "5.6"
 
 #: Short reasons for failures which show that the other router is running.
@@ -67,62 +69,6 @@ REFUSALS: Final = {
     FailureCode.SEED_MISMATCH: "it belongs to another mesh",
 }
 
-_ADVICE: Final[Mapping[FailureCode, Advice]] = {
-    FailureCode.CONNECTION_REFUSED: Advice(
-        "no router listens at that address",
-        "# run 'weave launch --resume' there, or here if none should run there: weave forget {target}",
-    ),
-    FailureCode.NAME_CONFLICT: Advice(
-        "two hosts have the same peer name: one is a copy of the other", "weave rejoin  # on the copy"
-    ),
-    FailureCode.ADDRESS_CONFLICT: Advice(
-        "other hosts own addresses that containers on this host use", "weave rejoin"
-    ),
-    FailureCode.PEER_MUST_REJOIN: Advice(
-        "that host was restored from an old backup or removed, and uses addresses that others now own",
-        "# on that host: weave rejoin",
-    ),
-    # An invitation works for members, which have no password file, and for hosts with a password.
-    **dict.fromkeys(
-        (*PASSWORD_FAILURES, FailureCode.DECRYPTION_FAILED),
-        Advice(
-            "the hosts do not have the same password",
-            "weave invite  # on a host of the encrypted mesh, then on the other: weave relaunch --join TOKEN",
-        ),
-    ),
-    FailureCode.NOT_ADMITTED: Advice(
-        "this host was revoked, or has only the password, which is not enough since a revocation",
-        "# run {joining}",
-    ),
-    FailureCode.PEER_NOT_ADMITTED: Advice(
-        "that host was revoked, or has only the password, which is not enough since a revocation",
-        "# {take_back}; or run here: weave forget {target}",
-    ),
-    **dict.fromkeys(
-        NO_ADDRESS_FAMILY,
-        Advice(
-            "the two hosts have no address family in common, so a third host relays their traffic",
-            ADD_ADDRESS_FAMILY,
-        ),
-    ),
-    **dict.fromkeys(
-        (FailureCode.DIAL_TIMEOUT, FailureCode.TIMEOUT, FailureCode.UNREACHABLE),
-        Advice(
-            "the host is down, or TCP port {tcp_port} is filtered",
-            "ping -c 3 {host}  # open TCP port {tcp_port} there to this host ({see_doctor}),"
-            " or: weave forget {target}",
-        ),
-    ),
-    FailureCode.LOOKUP_FAILED: Advice(
-        "the name does not resolve",
-        "getent hosts {host}  # correct its DNS record, or: weave forget {target}",
-    ),
-    FailureCode.NO_OVERLAY: Advice(
-        "UDP ports {port} and {data_port} are both blocked between the hosts",
-        "# open UDP ports {port} and {data_port} between the two hosts ({see_doctor})",
-    ),
-}
-
 
 def explain_failure(failure: Failure, address: str, router: Router, listed: Sequence[str]) -> Advice | None:
     """Return advice for a connection failure, or None if there is none. listed: by `--only-networks`."""
@@ -134,46 +80,93 @@ def explain_failure(failure: Failure, address: str, router: Router, listed: Sequ
             _advise_on_other_ring(router, failure.ranges),
         )
     if failure.is_merging:
-        return Advice("the hosts belong to two meshes that are being merged", "# wait a minute")
+        return Advice("the hosts belong to two meshes that are being merged", advise("wait a minute"))
     if failure.code is FailureCode.SEED_MISMATCH:
         sides = failure.sides
         return Advice(
             f"the hosts belong to two meshes that were started separately{_describe_sides(sides)}",
             _advise_on_smaller_mesh(sides, router) if sides else _advise_on_other_ring(router, None),
         )
-    if (advice := _ADVICE.get(failure.code)) is None:
-        return None
+    return _explain_refusal(failure.code, address, router, listed) or _explain_silence(
+        failure.code, address, router
+    )
+
+
+def _explain_refusal(code: FailureCode, address: str, router: Router, listed: Sequence[str]) -> Advice | None:
+    """Explain a failure which shows that the other router is running."""
+    if code in (*PASSWORD_FAILURES, FailureCode.DECRYPTION_FAILED):
+        # An invitation works for members, which have no password file, and for hosts with a password.
+        invite = advise("Run 'weave invite' on a host of the encrypted mesh.")
+        cost = "Joining replaces the other host's password"
+        join = decide(cost, "weave relaunch --join TOKEN", when="On the other host")
+        return Advice("the hosts do not have the same password", invite + join)
+    match code:
+        case FailureCode.NAME_CONFLICT:
+            meaning = "two hosts have the same peer name: one is a copy of the other"
+            return Advice(meaning, advise_on_rejoin("On the copy"))
+        case FailureCode.ADDRESS_CONFLICT:
+            return Advice("other hosts own addresses that containers on this host use", advise_on_rejoin())
+        case FailureCode.PEER_MUST_REJOIN:
+            return Advice(
+                "that host was restored from an old backup or removed, and uses the addresses of others",
+                advise_on_rejoin("On that host"),
+            )
+        case FailureCode.NOT_ADMITTED:
+            return Advice(
+                "this host was revoked, or has only the password, which is not enough since a revocation",
+                advise(f"{RESET_COST}. Then run {advise_on_joining(listed)}"),
+            )
+        case FailureCode.PEER_NOT_ADMITTED:
+            return Advice(
+                "that host was revoked, or has only the password, which is not enough since a revocation",
+                advise(TAKE_BACK) + _advise_on_forgetting(address, router),
+            )
+    return None
+
+
+def _explain_silence(code: FailureCode, address: str, router: Router) -> Advice | None:
+    """Explain a failure to reach the other router."""
     host, port = split_host_port(address)
-    values = {
-        "target": _name_target(address, router),
-        "host": quote_argument(host),
-        "tcp_port": port if port.isdecimal() else router["Port"],
-        "port": router["Port"],
-        "data_port": router["Port"] + 1,
-        "see_doctor": _SEE_DOCTOR,
-        "joining": advise_on_joining(listed),
-        "take_back": TAKE_BACK,
-    }
-    return Advice(advice.meaning.format(**values), advice.fix.format(**values))
+    forget = _advise_on_forgetting(address, router)
+    match code:
+        case FailureCode.CONNECTION_REFUSED:
+            start = advise("Run 'weave status' there, which says how to start it.")
+            return Advice("no router listens at that address", start + forget)
+        case FailureCode.NO_IPV4 | FailureCode.NO_IPV6:
+            meaning = "the two hosts have no address family in common, so a third host relays their traffic"
+            return Advice(meaning, ADD_ADDRESS_FAMILY)
+        case FailureCode.DIAL_TIMEOUT | FailureCode.TIMEOUT | FailureCode.UNREACHABLE:
+            tcp_port = f"TCP port {port if port.isdecimal() else router['Port']}"
+            remedy = paste(Safe.PING, host) + advise(f"Open {tcp_port} there to this host ({_SEE_DOCTOR}).")
+            return Advice(f"the host is down, or {tcp_port} is filtered", remedy + forget)
+        case FailureCode.LOOKUP_FAILED:
+            remedy = paste(Safe.LOOK_UP, host) + advise("Correct its DNS record.")
+            return Advice("the name does not resolve", remedy + forget)
+        case FailureCode.NO_OVERLAY:
+            meaning = (
+                f"UDP ports {router['Port']} and {router['Port'] + 1} are both blocked between the hosts"
+            )
+            return Advice(meaning, advise_on_ports(router["Port"]))
+    return None
 
 
-def _name_target(address: str, router: Router) -> str:
-    """Return the argument of `weave forget`. The report does not say which name resolves to an address."""
+def _advise_on_forgetting(address: str, router: Router) -> Fix:
+    """The report does not say which name resolves to an address."""
     hosts = {host_of(target) for target in router["Targets"] or ()}
     has_names = not all(is_ipv6(host) or host.replace(".", "").isdecimal() for host in hosts)
+    cost = "Or this host can stop dialling it for good"
     if has_names and host_of(address) not in hosts:
-        return "NAME (if 'weave status targets' lists its name)"
-    return quote_argument(address)
+        return decide(cost, "weave forget NAME", when="With the name that 'weave status targets' lists")
+    return decide(cost, f"weave forget {quote_argument(address)}", when="For that")
 
 
-def _advise_on_smaller_mesh(sides: MeshSides, router: Router) -> str:
+def _advise_on_smaller_mesh(sides: MeshSides, router: Router) -> Fix:
     smaller, mesh = (sides.ours, "this mesh") if sides.is_ours_smaller else (sides.theirs, "the other mesh")
     if smaller.obstacle is MergeObstacle.OWNER_AWAY:
-        return f"# start the unreachable hosts of {mesh}, or remove them from it with 'weave rmpeer'"
-    if not sides.is_ours_smaller:
-        return f"# on each host of {mesh}, after removing its containers: {START_OVER}"
-    others = f"; repeat on each host of {mesh}" if len(router["Peers"]) > 1 else ""
-    return f"{START_OVER}  # {_REMOVE_FIRST}{others}"
+        removal = advise_on_lost_host("weave rmpeer HOST")
+        return advise(f"Start the unreachable hosts of {mesh}.") + removal
+    is_alone = sides.is_ours_smaller and len(router["Peers"]) <= 1
+    return advise_on_starting_over(when="On this host" if is_alone else f"On each host of {mesh}")
 
 
 def _describe_sides(sides: MeshSides | None) -> str:
@@ -192,15 +185,15 @@ def _describe_side(side: MeshSide) -> str:
     return f"{format_count(side.addresses, 'address')} in use"
 
 
-def _advise_on_other_ring(router: Router, ranges: tuple[str, str] | None) -> str:
+def _advise_on_other_ring(router: Router, ranges: tuple[str, str] | None) -> Fix:
     """Return the fix for two hosts that have divided the range separately.
 
     The host that is joining starts over. One without targets would start another mesh.
     """
     theirs, ours = [f" --force --ipalloc-range={text}" for text in ranges] if ranges else ("", "")
     if len(router["Peers"]) <= 1 and router["Targets"]:
-        return f"{START_OVER}{theirs}  # {_REMOVE_FIRST}"
-    return f"# on that host, after removing its containers: {START_OVER}{ours}"
+        return advise_on_starting_over(theirs, when="On this host")
+    return advise_on_starting_over(ours, when="On that host")
 
 
 def describe_skew(skew_s: float) -> str:
@@ -217,63 +210,71 @@ def _explain_skew(skew_s: int, router: Router) -> Advice:
     Each side sees only a difference, so the majority decides which clock is wrong.
     """
     if len(router["Peers"]) > 1:
-        return Advice(f"its clock is {describe_skew(skew_s)} the other hosts'", f"{SET_CLOCK}  # there")
+        return Advice(
+            f"its clock is {describe_skew(skew_s)} the other hosts'", advise_on_clock("On that host")
+        )
     others = filter(None, (find_refusal(host).skew_s for host in router.get("RefusedHosts", ())))
     if sum(abs(other - skew_s) <= CLOCK_SKEW_LIMIT_S for other in others) > 1:
         return Advice(
-            f"this host's clock is {describe_skew(-skew_s)} the other hosts'", f"{SET_CLOCK}  # here"
+            f"this host's clock is {describe_skew(-skew_s)} the other hosts'", advise_on_clock("On this host")
         )
     return Advice(
         f"the clocks differ: this host's is {describe_skew(-skew_s)} that host's",
-        f"{SET_CLOCK}  # on the host where 'date -u' is wrong",
+        advise_on_clock("On the host where 'date -u' is wrong"),
     )
 
 
-def advise_on_ports(port: int) -> str:
-    return f"# open UDP ports {port} and {port + 1} between the two hosts ({_SEE_DOCTOR})"
+def advise_on_ports(port: int) -> Fix:
+    return advise(f"open UDP ports {port} and {port + 1} between the two hosts ({_SEE_DOCTOR})")
 
 
-def advise_on_mtu(path_mtu: object = None, router: Router | None = None) -> str:
+def advise_on_mtu(path_mtu: object = None, router: Router | None = None) -> Fix:
     """With the `router`, the advice is an MTU below the current one that IPv6 allows, if there is one."""
     measured = path_mtu if isinstance(path_mtu, int) else None
     if router:
         measured = find_measured_mtu(router, measured)
     mtu = measured or (guess_mtu(router) if router else MIN_IPV6_MTU)
     if mtu is None:
-        return "# find what drops large packets between the hosts; 'weave doctor' there may name an MTU"
-    remark = "" if measured else "or less, "
+        return advise("find what drops large packets between the hosts; 'weave doctor' there may name an MTU")
+    remark = "" if measured else "if large packets are still lost, try less"
     if router and "Mtu" in router and router["Mtu"]["HasIpv6"]:
         if mtu < MIN_IPV6_MTU and (router["Mtu"]["Value"] <= MIN_IPV6_MTU or list_black_holes(router)):
-            return "# let IP fragments pass between the hosts, or widen the path: IPv6 needs an MTU of 1280"
+            return advise(
+                "let IP fragments pass between the hosts, or widen the path: IPv6 needs an MTU of 1280"
+            )
         mtu, remark = max(mtu, MIN_IPV6_MTU), ""
-    return f"WEAVE_MTU={mtu} weave relaunch  # {remark}on all hosts, then restart their containers"
+    return advise_on_fixed_mtu(mtu) + advise(remark)
 
 
-def advise_on_wireguard(kernel_release: str) -> str:
+def advise_on_wireguard(kernel_release: str) -> Fix:
     is_old = is_older(kernel_release, _FIRST_WITH_WIREGUARD)
     kernel = f"Linux {_FIRST_WITH_WIREGUARD} or newer" if is_old else "a kernel with CONFIG_WIREGUARD"
-    return (
-        "modprobe wireguard && weave relaunch --recreate router"
-        f"  # for the next boot, list it in {MODULES_FILE}; without that module, use {kernel}"
+    loading = decide(MODULE_COST, "modprobe wireguard && weave relaunch --recreate router")
+    return loading + advise(
+        f"for the next boot, list it in {MODULES_FILE}; without that module, use {kernel}"
     )
 
 
-def advise_on_slowdown(fallback: OverlayFallback, router: Router) -> str:
+def advise_on_slowdown(fallback: OverlayFallback, router: Router) -> Fix:
     data_port = router["Port"] + 1
     match fallback["Code"]:
         case FallbackCode.NO_WIREGUARD:
             return advise_on_wireguard(os.uname().release)
         case FallbackCode.PORT_MISMATCH:
-            return f"# on that host: weave relaunch --force --port={router['Port']}"
+            cost = "The hosts that dial it must then use the new port"
+            return decide(cost, f"weave relaunch --force --port={router['Port']}", when="On that host")
         case FallbackCode.BLACK_HOLE:
             return advise_on_mtu(router=router)
-    return f"# open UDP port {fallback.get('Port', data_port)} between the two hosts ({_SEE_DOCTOR})"
+        case FallbackCode.NO_HEARTBEATS:
+            port = fallback.get("Port", data_port)
+            return advise(f"open UDP port {port} between the two hosts ({_SEE_DOCTOR})")
+    return paste(Safe.ROUTER_LOG)
 
 
 def advise_on_refused_change(user: int | None, socket: str | None) -> str:
     """Say how to let a refused client change the router. `socket` is the control socket on the host."""
     allowed = TcpChanges.ANYONE if user else TcpChanges.ROOT
     launch = f"run 'WEAVE_HTTP_CHANGES={allowed} weave relaunch'"
-    if socket is None:
-        return f"To allow it, {launch}."
-    return f"To allow it, let it use {socket} as root, or {launch}."
+    clients = "any client that reaches the port" if user else "any local process of root"
+    over_tcp = f"To let {clients} change the router, {launch}."
+    return over_tcp if socket is None else f"To allow it, let it use {socket} as root. {over_tcp}"
