@@ -38,6 +38,7 @@ from weave_cli.router_api.report.decisions import (
 from weave_cli.router_api.report.decisions import SET_CLOCK as SET_CLOCK
 from weave_cli.router_api.report.lower_mtu import find_measured_mtu, guess_mtu, list_black_holes
 from weave_cli.router_api.report.mesh import FallbackCode, OverlayFallback, Router
+from weave_cli.router_api.report.reinstalled_hosts import advise_on_reinstallation
 
 
 class Advice(NamedTuple):
@@ -95,11 +96,7 @@ def explain_failure(failure: Failure, address: str, router: Router, listed: Sequ
 def _explain_refusal(code: FailureCode, address: str, router: Router, listed: Sequence[str]) -> Advice | None:
     """Explain a failure which shows that the other router is running."""
     if code in (*PASSWORD_FAILURES, FailureCode.DECRYPTION_FAILED):
-        # An invitation works for members, which have no password file, and for hosts with a password.
-        invite = advise("Run 'weave invite' on a host of the encrypted mesh.")
-        cost = "Joining replaces the other host's password"
-        join = decide(cost, "weave relaunch --join TOKEN", when="On the other host")
-        return Advice("the hosts do not have the same password", invite + join)
+        return Advice("the hosts do not have the same password", _advise_on_password(address, router))
     match code:
         case FailureCode.NAME_CONFLICT:
             meaning = "two hosts have the same peer name: one is a copy of the other"
@@ -124,6 +121,19 @@ def _explain_refusal(code: FailureCode, address: str, router: Router, listed: Se
     return None
 
 
+def _advise_on_password(address: str, router: Router) -> Fix:
+    if replace := advise_on_reinstallation(address, router, is_launched=True):
+        return replace
+    # An invitation works for members, which have no password file, and for hosts with a password.
+    invite = advise("Run 'weave invite' on a host of the encrypted mesh.")
+    cost = "Joining replaces the other host's password"
+    join = invite + decide(cost, "weave relaunch --join TOKEN", when="On the other host")
+    if len(router.get("Members", ())) == 1 and not router["Targets"]:
+        remark = "If this host was reinstalled, follow 'weave doctor' on the other one. Otherwise:"
+        return advise(remark) + join
+    return join
+
+
 def _explain_silence(code: FailureCode, address: str, router: Router) -> Advice | None:
     """Explain a failure to reach the other router."""
     host, port = split_host_port(address)
@@ -131,7 +141,8 @@ def _explain_silence(code: FailureCode, address: str, router: Router) -> Advice 
     match code:
         case FailureCode.CONNECTION_REFUSED:
             start = advise("Run 'weave status' there, which says how to start it.")
-            return Advice("no router listens at that address", start + forget)
+            replace = advise_on_reinstallation(address, router, is_launched=False)
+            return Advice("no router listens at that address", start + (replace or forget))
         case FailureCode.NO_IPV4 | FailureCode.NO_IPV6:
             meaning = "the two hosts have no address family in common, so a third host relays their traffic"
             return Advice(meaning, ADD_ADDRESS_FAMILY)
