@@ -39,7 +39,7 @@ def test_server_is_replaced_in_both_orders(lab: Lab, spare_pair: tuple[LabHost, 
         starts = home.run(_STARTS)
 
         for replace_server in (revoke_first, invite_first):
-            reinstall(server, internet)
+            reinstall(lab, server, internet)
             replace_server(server, home)
             server.run("weave network wait edge")
             for command in read_server_steps(2):
@@ -56,9 +56,10 @@ def read_server_steps(number: int) -> list[str]:
     return re.findall(r"(?m)^server\$ (.+)$", section)
 
 
-def reinstall(server: LabHost, internet: Internet) -> None:
+def reinstall(lab: Lab, server: LabHost, internet: Internet) -> None:
     resolver = server.run("cat /etc/resolv.conf")
     server.replace()
+    server.sh(f"ping -c 1 -W 0.1 {lab.switch.address(254)}")  # so that the NAT learns its new MAC address
     server.run("cat >/etc/resolv.conf", stdin=f"{resolver}\n")
     internet.stop_authority()
     prepare_server(server, internet)

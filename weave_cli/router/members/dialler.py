@@ -57,6 +57,8 @@ class InvitationDialler:
         self._attempts: dict[str, asyncio.Task[None]] = {}
         #: The last logged failure for each host.
         self._failures: dict[str, str] = {}
+        #: The hosts at which the last attempt has found a router.
+        self._routers: set[str] = set()
 
     def start(self) -> None:
         """Start dialling. Further calls do nothing."""
@@ -80,6 +82,7 @@ class InvitationDialler:
             invitations = self._invitations.list_dialled(self._context.unix_time())
             hosts = {invitation.dial for invitation in invitations if self._is_due(invitation)}
             self._failures = {host: text for host, text in self._failures.items() if host in hosts}
+            self._routers &= hosts
             self._attempts = {host: task for host, task in self._attempts.items() if not task.done()}
             for host in hosts - self._attempts.keys():
                 self._attempts[host] = self._tasks.start(self._dial(host))
@@ -93,19 +96,29 @@ class InvitationDialler:
         return is_target and any(map(self._is_absent_member, invitation.used_by))
 
     async def _dial(self, host: str) -> None:
+        had_router = host in self._routers
+        self._routers.discard(host)
         resolved, failures = await self._targets.resolve([host])
         for address in resolved[0].all_dialled(self._context.options.port) if resolved else ():
             try:
-                await self._serve(host, address)
-                return
+                if await self._serve(address):
+                    return
+                self._routers.add(host)
+                failures.append(f"{address}: a router runs there")
+                break
             except (OSError, RemoteProtocolError) as error:
                 failures.append(f"{address}: {describe_error(error)}")
+        if host in self._routers and not had_router:
+            # The target's retry interval may by now be longer than the launch waits. Only once, so that a
+            # router that is refused is dialled with backoff.
+            await self._targets.retry(host)
         failure = "; ".join(sorted(failures))
         if self._failures.get(host) != failure:
             self._failures[host] = failure
             log.info("still dialling the invited host %s: %s", host, failure)
 
-    async def _serve(self, host: str, address: str) -> None:
+    async def _serve(self, address: str) -> bool:
+        """Respond to the join request at this address. Returns False if a router runs there instead."""
         source = self._context.options.host
         async with asyncio.timeout(_CONNECT_TIMEOUT_S):
             reader, writer = await asyncio.open_connection(
@@ -114,14 +127,13 @@ class InvitationDialler:
         try:
             writer.write(JOIN_HEADER)
             if (request := await _read_request(reader)) is None:
-                # The target's retry interval may by now be longer than the launch waits.
-                await self._targets.retry(host)
-                raise RemoteProtocolError("a router runs there")
+                return False
             writer.write(frame_join_message(self._answer_join(request, host_of(address))))
             # The other end closes the connection when it has the whole response.
             with suppress(ConnectionResetError):
                 async with asyncio.timeout(READ_TIMEOUT_S):
                     await reader.read(1)
+            return True
         finally:
             writer.transport.abort()
 

@@ -95,3 +95,16 @@ async def test_other_mesh_at_the_address_of_a_member_is_rarely_dialled_and_not_r
     await old.start()  # as from a backup
     old.refuse_to_dial()
     await eventually(lambda: home.reaches(old), 100)
+
+
+async def test_open_invitation_does_not_end_the_backoff_of_its_target(mesh, dials):
+    (home,) = await mesh.launch(1, is_encrypted=True)
+    (old,) = mesh.add_hosts(1)
+    await old.redeem(await home.invite(dial=old.ip))
+    await old.start()
+    await eventually(lambda: home.reaches(old))
+    stranger = await reinstall(mesh, old)
+    stranger.use_password("another one")
+    await stranger.start()
+    await asyncio.sleep(_FIVE_MINUTES_S)
+    assert len(dials) <= 70  # different passwords are retried every 10 s
