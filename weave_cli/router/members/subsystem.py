@@ -79,13 +79,14 @@ class MembersSubsystem(Subsystem):
         self._channel = MemberChannel(context.name, self._roster)
         context.node.open_channel(CHANNEL, self._channel)  # at once, because this constructor publishes
         self._upkeep = Upkeep(context, self._roster, peers, allocator)
-        peers.runner.gate = self._gate = MemberGate(
+        self._gate = MemberGate(
             self._roster,
             self._channel,
             clock=context.clock,
             pump=context.pump.run,
             answer_join=self._answer_join,
         )
+        peers.runner.set_gate(self._gate)
         self._dialler = InvitationDialler(
             context,
             self._invitations,
@@ -93,8 +94,8 @@ class MembersSubsystem(Subsystem):
             answer_join=self._answer_join,
             is_absent_member=lambda key: self._roster.accepts(key) and key not in self._gate.list_keys(),
         )
-        peers.targets.recall_invited = lambda: recall_dialled(
-            self._roster, self._invitations.all.values(), peers.finder.find_peer
+        peers.targets.recall_invited_with(
+            lambda: recall_dialled(self._roster, self._invitations.all.values(), peers.finder.find_peer)
         )
         self._joins = RequestLimit()
         self._addresses = _list_own_addresses(options.host)

@@ -63,11 +63,14 @@ class ConfiguredPeers:
         self._unresolved: list[str] = []
         #: The stored order of the targets, whose lookups end in any order.
         self._positions: dict[str, int] = {}
+        #: The targets that `weave invite --dial` has added, each with the key of the invited host.
         self.invited: dict[str, str] = {}
-        """The targets that `weave invite --dial` has added, each with the key of the invited host."""
-        self.recall_invited: Callable[[], Mapping[str, str]] = dict
-        """Reconstructs `invited` if it was never stored."""
+        self._recall_invited: Callable[[], Mapping[str, str]] = dict
         self._task: asyncio.Task[None] | None = None
+
+    def recall_invited_with(self, recall: Callable[[], Mapping[str, str]]) -> None:
+        """Let `restore` reconstruct `invited` with this function if it was never stored."""
+        self._recall_invited = recall
 
     def expect(self, peers: Sequence[str]) -> None:
         """Count the peers of the command line as targets before `start` has resolved them.
@@ -96,7 +99,7 @@ class ConfiguredPeers:
         self._positions = {peer: position for position, peer in enumerate(self._unresolved)}
         if (invited := read_invited(self._store)) is not None:
             self.invited = invited
-        elif recalled := {peer: key for peer, key in self.recall_invited().items() if peer not in peers}:
+        elif recalled := {peer: key for peer, key in self._recall_invited().items() if peer not in peers}:
             self.invited = recalled
             self._save()
 

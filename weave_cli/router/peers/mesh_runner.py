@@ -79,12 +79,16 @@ class MeshRunner:
         #: Links with data to send, in order, so that a response is sent before the broadcast after it.
         self._pending: dict[int, None] = {}
         self.transport = Transport(self, introduction, clock, port)
-        #: Set in an encrypted mesh, before the first connection.
+        #: None without encryption.
         self.gate: Gate | None = None
         self.terminations = 0
         self._is_pump_scheduled = False
         self._refusals = RateLimitedLog(log, logging.INFO)
         self._failed_dials = RateLimitedLog(log, logging.INFO, interval_s=_DIAL_LOG_INTERVAL_S)
+
+    def set_gate(self, gate: Gate) -> None:
+        """Admit only the connections that the gate accepts. Call this before the first one."""
+        self.gate = gate
 
     # Link events
 
