@@ -64,10 +64,8 @@ class Upkeep:
 
     def list_awaited(self) -> set[PeerName]:
         """The absent hosts that may have received addresses from a revoked host without our knowledge."""
-        if self._allocator:
-            leases = self._allocator.lease
-            self._without_range = {name for name in self._without_range if not leases.is_removed(name)}
-        names = (self._list_owners() - self._list_revoked()) | (self._without_range & self._list_names())
+        without_range = self._list_without_range() & self._list_names()
+        names = (self._list_owners() - self._list_revoked()) | without_range
         return {name for name in names if not self._context.node.is_known(name)}
 
     def list_present(self) -> set[PeerName] | None:
@@ -100,6 +98,7 @@ class Upkeep:
         self._backoff.grow()
         self._schedule()  # first, so that an error does not end the reviews
         timer = self._timer
+        self._without_range = self._list_without_range()
         is_reclaiming = self._roster.is_member and self._reclaim()
         is_seeking = self._seek_members()
         if timer and not (is_reclaiming or is_seeking):
@@ -109,6 +108,11 @@ class Upkeep:
     def _list_owners(self) -> set[PeerName]:
         """The other hosts that own addresses, and the ephemeral ones, whose leases must be ended."""
         return set(self._peers.contacts.owners())
+
+    def _list_without_range(self) -> set[PeerName]:
+        """The hosts that had no addresses, except ephemeral ones that have since been removed."""
+        allocator = self._allocator
+        return {name for name in self._without_range if allocator and not allocator.lease.is_removed(name)}
 
     def _list_names(self) -> set[PeerName]:
         return self._roster.list_names(self.list_present())
