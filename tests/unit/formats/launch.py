@@ -14,7 +14,7 @@ from weave_cli.deploy.host_config import HostConfig
 from weave_cli.lifecycle.membership import enrolment
 from weave_cli.lifecycle.membership.join_client import JoinClient
 from weave_cli.net.join_token import Token
-from weave_cli.router.members.subsystem import MembersSubsystem
+from weave_cli.router.members.inviter import Inviter
 from weave_cli.router.options import parse_options
 
 _TOKEN = Token(inviter="ab" * 32, secret=bytes(range(16)), expires=int(NOW), addresses=("host1:6783",))
@@ -59,13 +59,13 @@ def _save_seed(_: str) -> None:
 
 
 def _answer_join(*, redeem: bool) -> Any:
-    inviter = MagicMock(_passwords=[b"password"])
+    inviter = MagicMock(_password=b"password")
     inviter._roster = MagicMock(secret=b"secret", texts=lambda: ["a record"])
     inviter._invitations.use.return_value = None
     inviter._context.name = TWO
     inviter._context.options = parse_options(_INVITER_OPTIONS)
-    inviter._list_shared_options = lambda: MembersSubsystem._list_shared_options(inviter)
-    return MembersSubsystem._decide(inviter, Mock(redeem=redeem, nickname="host2"), "192.0.2.2", NOW)
+    inviter._list_shared_options = lambda: Inviter._list_shared_options(inviter)
+    return Inviter._decide(inviter, Mock(redeem=redeem, nickname="host2"), "192.0.2.2", NOW)
 
 
 def _read_offer(response: Any) -> Any:

@@ -40,18 +40,18 @@ def make_member_routes(members: MembersSubsystem | None, policy: AccessPolicy) -
 
     return [
         route("POST", "/invitation", _invite),
-        route("GET", "/invitation", lambda members, _form, _request: members.list_invitations()),
+        route("GET", "/invitation", lambda members, _form, _request: members.inviter.list_invitations()),
         route(
             "DELETE",
             "/invitation/{id}",
-            lambda members, _form, request: members.remove_invitation(request.match_info["id"]),
+            lambda members, _form, request: members.inviter.remove_invitation(request.match_info["id"]),
         ),
         route("POST", "/revoke", _revoke),
     ]
 
 
 async def _invite(members: MembersSubsystem, form: MultiMapping[Any], _request: web.Request) -> object:
-    return await members.invite(
+    return await members.inviter.invite(
         uses=_read_count(form, "uses", 1),
         lifetime_s=_read_count(form, "seconds", 3600),
         addresses=list_values(form, "address"),
@@ -61,7 +61,7 @@ async def _invite(members: MembersSubsystem, form: MultiMapping[Any], _request: 
 
 def _revoke(members: MembersSubsystem, form: MultiMapping[Any], _request: web.Request) -> object:
     host = "".join(list_values(form, "host")[:1])
-    return members.revoke(host, force=read_flag(form, "force"), dry_run=read_flag(form, "dry-run"))
+    return members.revoker.revoke(host, force=read_flag(form, "force"), dry_run=read_flag(form, "dry-run"))
 
 
 def _read_count(form: MultiMapping[Any], key: str, default: int) -> int:

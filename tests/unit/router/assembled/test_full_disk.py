@@ -100,7 +100,7 @@ async def test_revocation_takes_effect_only_once_it_is_stored(mesh, monkeypatch)
     with monkeypatch.context() as patches:
         patches.setattr(storage, "write_secret_file", refuse)
         with pytest.raises(StoreError, match="nothing was revoked: cannot write") as raised:
-            server.router.members.revoke(home.nickname, force=False, dry_run=False)
+            server.router.members.revoker.revoke(home.nickname, force=False, dry_run=False)
     assert raised.value.hint == "Free some space."
 
     server.set_writable(False)

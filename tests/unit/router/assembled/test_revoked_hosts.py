@@ -4,7 +4,7 @@ import pytest
 
 from tests.unit.router.assembled.hosts import eventually, settle
 from weave_cli.router.members import subsystem
-from weave_cli.router.members.subsystem import MembersSubsystem
+from weave_cli.router.members.revoker import Revoker
 
 
 @pytest.fixture(autouse=True)
@@ -45,7 +45,7 @@ async def test_dialled_target_ends_and_may_then_be_given_by_hand(mesh, is_upgrad
     home, server = await dial_server(mesh)
     await server.stop()
     await (restart_with_former_state(home) if is_upgraded else home.restart())
-    await home.call("DELETE", f"/invitation/{next(iter(home.router.members._invitations.all))[:12]}")
+    await home.call("DELETE", f"/invitation/{next(iter(home.router.members.inviter._invitations.all))[:12]}")
     await home.restart()
     await revoke(home, server)
     assert home.list_targets() == home.list_stored_targets() == []
@@ -61,7 +61,7 @@ async def test_target_that_an_earlier_revocation_has_left_ends_with_the_upgrade(
     await server.stop()
     await home.restart()
     with pytest.MonkeyPatch.context() as patches:
-        patches.setattr(MembersSubsystem, "_forget_revoked_targets", lambda _: None)
+        patches.setattr(Revoker, "_forget_revoked_targets", lambda _: None)
         await revoke(home, server)
         if is_given_again:
             await home.call("POST", "/connect", peer=server.ip)

@@ -50,7 +50,7 @@ async def test_join_is_encrypted_for_keys_that_the_token_does_not_determine(mesh
     new.key, other_key = (join_client.JoinClient(token, "", None).key for _ in range(2))
     assert new.key.seed != other_key.seed
     request = new.seal_join(token)
-    response = inviter.router.members._answer_join(request, new.ip)
+    response = inviter.router.members.inviter.answer_join(request, new.ip)
     assert token.secret.hex().encode() in unseal(request, bytes.fromhex(read_members(inviter)["key"]))
     assert _PASSWORD.hex().encode() in unseal(response, new.key.seed)
 

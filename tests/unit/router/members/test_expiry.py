@@ -13,11 +13,11 @@ from weave_cli.base.secret_files import write_secret_file
 from weave_cli.net.host_keys import HostKey
 from weave_cli.net.join_messages import JoinRequest, Refusal
 from weave_cli.router.members.invitations import Invitations
+from weave_cli.router.members.inviter import Inviter
 from weave_cli.router.members.listing import list_members, plan_revocation
 from weave_cli.router.members.records import sign_record
 from weave_cli.router.members.roster import RETENTION_S, Roster
 from weave_cli.router.members.storage import MemberFile
-from weave_cli.router.members.subsystem import MembersSubsystem
 
 _LATER = 2 * RETENTION_S
 
@@ -93,8 +93,8 @@ def test_a_dropped_host_cannot_repeat_its_join() -> None:
     invitations.create(b"secret", uses=1, expires=2 * _LATER, now=0)
     request = JoinRequest(secret=b"secret".hex(), key="ab" * 32, nickname="", clock=0, expires=0, redeem=True)
     assert invitations.use(request, 0) is None
-    subsystem = Mock(_roster=one, _invitations=invitations, _passwords=[b"password"])
-    assert MembersSubsystem._decide(subsystem, request, "", 0) == {"refusal": Refusal.USED}
+    inviter = Mock(_roster=one, _invitations=invitations, _password=b"password")
+    assert Inviter._decide(inviter, request, "", 0) == {"refusal": Refusal.USED}
 
 
 def test_a_revocation_by_a_host_that_was_off_spares_those_that_joined_meanwhile() -> None:
