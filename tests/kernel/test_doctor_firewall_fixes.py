@@ -37,6 +37,7 @@ def find_problems(host: Host, peers: tuple[str, ...] = (PEER,)) -> list[Finding]
     report = mesh_report(len(peers) + 1, is_encrypted=False)
     for connection, peer in zip(report["Router"]["Connections"], peers, strict=True):
         connection["Address"] = f"{peer}:6783"
+        connection["Outbound"] = False  # so that this host needs its ports
     context = CheckContext(settings=read_settings({}), report=report)
     findings = call_in(host.namespace, lambda: list(check_firewall(read_firewall(context))))
     on_ports = (finding for finding in findings if finding.code in ("firewall.ports", "firewall.policy"))
@@ -76,7 +77,7 @@ def test_fixes_open_the_ports_and_keep_all_rules(underlay: Underlay, rules: list
     problems = find_problems(host)
     assert any(message in finding.message for finding in problems), problems
     for finding in problems:
-        shell(host, finding.fix)
+        shell(host, str(finding.fix))
     assert find_problems(host) == []
     after = shell(host, "iptables -w -S").splitlines()
     assert [rule for rule in after if rule in before] == before
@@ -95,7 +96,7 @@ def test_no_fix_widens_an_allowlist(underlay: Underlay, peers: tuple[str, ...]) 
     before = shell(host, "iptables -w -S; ip6tables -w -S")
     problems = find_problems(host, peers)
     for finding in problems:
-        shell(host, finding.fix)
+        shell(host, str(finding.fix))
     assert shell(host, "iptables -w -S; ip6tables -w -S") == before
     # Only a host that knows no peer needs a rule, and for IPv4. The other family gets a note.
     assert [bool(finding.fix) for finding in problems] == ([False] if peers else [True, False])

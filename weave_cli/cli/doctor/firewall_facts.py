@@ -3,37 +3,50 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+import socket
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from ipaddress import ip_address
 
 from weave_cli.attach.bridge import firewall_facts
 from weave_cli.base.errors import DockerError, HostError, WeaveError
 from weave_cli.base.host_port import host_of
-from weave_cli.base.names import DEFAULT_RANGE, DOCKER_GATEWAY_BRIDGE, PLUGIN_DRIVERS
-from weave_cli.base.settings import Settings
-from weave_cli.cli.doctor.checks.firewall import FirewallState, check_firewall
+from weave_cli.base.names import DEFAULT_RANGE, DOCKER_GATEWAY_BRIDGE, PLUGIN_DRIVERS, TUNNEL_DEVICE
+from weave_cli.base.settings import Settings, is_older
+from weave_cli.cli.dns_default.state import read_docker_dns
+from weave_cli.cli.doctor.checks.firewall import check_firewall
 from weave_cli.cli.doctor.context import CheckContext
+from weave_cli.cli.doctor.daemon_commands import format_resume
 from weave_cli.cli.doctor.findings import Finding, Verdict
+from weave_cli.cli.doctor.firewall_state import FirewallState
 from weave_cli.engine.attachments import list_driver_networks
+from weave_cli.engine.client import read_info
 from weave_cli.host.devices.bridge import read_bridge
 from weave_cli.host.firewall import iptables, own_rules
 from weave_cli.host.firewall.facts import IsolatedExposure
 from weave_cli.host.firewall.firewalld import drops_bridged_ipv6, find_zone, is_used_by_docker
 from weave_cli.host.firewall.lan_bridges import list_lan_bridges
-from weave_cli.host.firewall.listed_rules import find_blockers
 from weave_cli.host.firewall.nftables import list_docker_bridges
 from weave_cli.host.firewall.probe_results import Port, PortProbe
-from weave_cli.host.firewall.probes import Path, find_path, probe_bridge, probe_ports
+from weave_cli.host.firewall.probes import (
+    HTTPS_PORT,
+    Path,
+    find_path,
+    probe_bridge,
+    probe_forwarding,
+    probe_ports,
+)
 from weave_cli.host.firewall.program_names import find_omitted_suffix
 from weave_cli.host.firewall.recorded_facts import with_router_facts
-from weave_cli.host.firewall.rules import DNS_PORT
+from weave_cli.host.firewall.rules import DNS_PORT, NAT
 from weave_cli.host.firewall.saved_rules import find_save_problem
 from weave_cli.host.netlink.interfaces import find_interface_address
 from weave_cli.host.system.own_addresses import is_behind_weave
 from weave_cli.net.addresses import format_address, is_in_subnets, parse_address, parse_any_cidr, parse_cidr
 from weave_cli.net.overlays import choose_ports, list_kernel_ports
-from weave_cli.router_api.report.connections import is_needed
+from weave_cli.router_api.report.connections import find_live_connections, is_needed, may_be_blocked
+from weave_cli.router_api.report.host_states import HostState, list_hosts
 from weave_cli.router_api.report.reports import Report
 
 
@@ -71,25 +84,45 @@ def read_firewall(context: CheckContext) -> FirewallState:
     ports = (("tcp", port), ("udp", port), *(() if is_guarded else kernel_ports))
     has_bridge = read_bridge() is not None
     subnet = parse_cidr(context.ipam["DefaultSubnet"] if context.ipam else DEFAULT_RANGE)
-    port_probe, probe_error = _probe_ports(context, ports, listing, ipv6=False)
-    dns_probe = _probe_dns(context)
+    port_probe, probe_error = _probe_ports(context, ports, ipv6=False)
+    docker_bridges = (context.settings.docker_bridge, DOCKER_GATEWAY_BRIDGE)
+    # Only with its guard does weave admit queries from Docker's other bridges.
+    other_bridges = _list_other_bridges(backend, docker_bridges) if expected.dns_listen_address else []
+    dns_probes = tuple(_probe_dns(context, other_bridges))
+    tunnel_probe = _probe_tunnel(context)
+    # Weave itself keeps containers from the mesh's port.
+    forward_probe = None if port == HTTPS_PORT else _probe_forwarding(DOCKER_GATEWAY_BRIDGE)
+    is_cut_off = forward_probe is not None and bool(forward_probe.blocked)
+    docker_probe = _probe_forwarding(context.settings.docker_bridge) if is_cut_off else None
+    nftables_bridges = tuple(list_docker_bridges())
+    directions = _find_directions(context.report)
     peers, peers6 = (tuple(_list_peers(context, ipv6=ipv6)) for ipv6 in (False, True))
     state = FirewallState(
         backend=backend,
         docker_backends=tuple(iptables.find_docker_backends()),
-        nftables_bridges=tuple(list_docker_bridges()),
+        nftables_bridges=nftables_bridges,
+        docker_firewall=_read_docker_firewall(context) if nftables_bridges else "",
         repairs=tuple(own_rules.find_repairs(expected, backend)),
         listing=listing,
         ports=ports,
         router_runs=context.router_runs,
         has_bridge=has_bridge,
+        resume=format_resume(context),
         bridge_probe=probe_bridge(subnet) if has_bridge else None,
         port_probe=port_probe,
         probe_error=probe_error,
-        dns_probe=dns_probe,
-        dns_zone=_find_blocking_zone(dns_probe),
-        docker_bridges=(context.settings.docker_bridge, DOCKER_GATEWAY_BRIDGE),
-        zone=_find_blocking_zone(port_probe),
+        admits_neighbours=not peers and _admits_neighbours(port_probe),
+        only_dials=directions == {"outbound"},
+        only_accepts=directions is not None and "outbound" not in directions,
+        tunnel_probe=tunnel_probe,
+        forward_probe=forward_probe,
+        forwards_for_docker=docker_probe is not None and not docker_probe.blocked,
+        lacks_docker_filter="-N DOCKER" not in listing and "-N DOCKER" in iptables.list_rules(backend, NAT),
+        dns_probes=dns_probes,
+        dns_bridges=(*docker_bridges, *(name for name in other_bridges if not re.match(r"br-\w", name))),
+        is_default_dns=any(probe.blocked and _is_default_dns(context, probe.own) for probe in dns_probes),
+        docker_bridges=docker_bridges,
+        zones=_find_blocking_zones([port_probe, tunnel_probe, *dns_probes]),
         lan_bridges=list_lan_bridges(),
         omitted_suffix=find_omitted_suffix(),
         save_problem=find_save_problem(),
@@ -100,7 +133,7 @@ def read_firewall(context: CheckContext) -> FirewallState:
         trusted=_map_trusted(context, ipv6=False),
     )
     uses_ipv6 = (port_probe is None and not probe_error) or bool(peers6)
-    port_probe, probe_error = _probe_ports(context, ports, listing6, ipv6=True)
+    port_probe, probe_error = _probe_ports(context, ports, ipv6=True)
     if port_probe is None and not probe_error:
         return state
     ipv6 = replace(
@@ -110,7 +143,8 @@ def read_firewall(context: CheckContext) -> FirewallState:
         listing=listing6,
         port_probe=port_probe,
         probe_error=probe_error,
-        zone=_find_blocking_zone(port_probe),
+        admits_neighbours=False,
+        zones=_find_blocking_zones([port_probe]),
         is_used=uses_ipv6,
         peers=peers6,
         trusted=_map_trusted(context, ipv6=True),
@@ -143,16 +177,50 @@ def _has_ipv6_networks(context: CheckContext) -> bool:
     return False
 
 
-def _find_blocking_zone(result: PortProbe | None) -> str:
-    return find_zone(result.device) if result and _is_blocked_by_firewalld(result) else ""
+def _find_blocking_zones(probes: Iterable[PortProbe | None]) -> dict[str, str]:
+    return {
+        probe.device: find_zone(probe.device) for probe in probes if probe and _is_blocked_by_firewalld(probe)
+    }
+
+
+def _read_docker_firewall(context: CheckContext) -> str:
+    with suppress(DockerError):
+        info = read_info(context.client) if context.client else {}
+        if backend := info.get("FirewallBackend"):
+            return str(backend.get("Driver", "")).removesuffix("+firewalld")
+        if "ServerVersion" in info and is_older(info["ServerVersion"], "29.0"):
+            return "iptables"
+    return ""
+
+
+def _is_default_dns(context: CheckContext, address: str) -> bool:
+    with suppress(HostError):  # the checks of DNS report it
+        return address in read_docker_dns(context.settings).servers
+    return False
+
+
+def _find_directions(report: Report | None) -> set[str] | None:
+    """Return the directions of the connections; None if a firewall could keep a host away or slow it down."""
+    if report is None:
+        return set()
+    hosts = list_hosts(report)
+    if not all(host.is_in_mesh and host.state is not HostState.NOT_RESPONDING for host in hosts):
+        return None
+    if may_be_blocked(report["Router"]["Connections"]) and any(host.needs_attention for host in hosts):
+        return None
+    connections = find_live_connections(report["Router"]).values()
+    return {"outbound" if connection["Outbound"] else "inbound" for connection in connections}
 
 
 def _list_peers(context: CheckContext, *, ipv6: bool) -> list[str]:
     """Return the IP addresses of connections and targets in one address family.
 
-    Only the first is probed. An allowlist admits the connected ones, so they come last.
+    Only the first is probed. An allowlist admits the connected ones, so they come last. Among those,
+    the ones that have connected to this host need its ports, so they precede the others.
     """
-    entries = sorted(context.connections, key=lambda entry: entry["State"] == "established")
+    entries = sorted(
+        context.connections, key=lambda entry: (entry["State"] == "established", entry["Outbound"])
+    )
     hosts = (host_of(entry["Address"]) for entry in entries if is_needed(entry))
     ips = [ip for ip in hosts if re.fullmatch("[0-9a-f]*:[0-9a-f:]*" if ipv6 else "[0-9.]+", ip)]
     # The mesh ports are closed to weave's own networks on purpose.
@@ -166,9 +234,7 @@ def find_guarded_address(report: Report | None, listing: Sequence[str]) -> str:
     return host_of(report["DNS"]["Address"])
 
 
-def _probe_ports(
-    context: CheckContext, ports: Sequence[Port], listing: Sequence[str], *, ipv6: bool
-) -> tuple[PortProbe | None, str]:
+def _probe_ports(context: CheckContext, ports: Sequence[Port], *, ipv6: bool) -> tuple[PortProbe | None, str]:
     """Return the probe's result, or None and the error.
 
     With trusted subnets, our own rules close the VXLAN port to all other hosts. It is probed only from a
@@ -179,34 +245,77 @@ def _probe_ports(
     path = find_path(next(iter(peers), None), ipv6=ipv6)
     if path is None:
         return None, ""
-    outgoing = [blocker.port for blocker in find_blockers(listing, "OUTPUT", ports, path.other)]
     try:
         if not trusted or is_in_subnets(path.other, trusted):
-            return probe_ports(ports, path, outgoing=outgoing), ""
+            return probe_ports(ports, path, outgoing=ports), ""
         vxlan = ("udp", choose_ports(context.port, trusted).vxlan)
-        result = probe_ports([port for port in ports if port != vxlan], path, outgoing=outgoing)
+        others = [port for port in ports if port != vxlan]
+        result = probe_ports(others, path, outgoing=others)
         if peers and is_in_subnets(peers[-1], trusted) and (path := find_path(peers[-1], ipv6=ipv6)):
-            second = probe_ports([vxlan], path)
+            second = probe_ports([vxlan], path, outgoing=[vxlan])
             # The device selects the firewalld zone that the fix names.
             device = result.device if result.blocked else second.device
-            result = result._replace(device=device, blocked=result.blocked + second.blocked)
+            result = result._replace(
+                device=device,
+                blocked=result.blocked + second.blocked,
+                blocked_outgoing=result.blocked_outgoing + second.blocked_outgoing,
+            )
         return result, ""
     except HostError as error:
         return None, error.message
 
 
-def _probe_dns(context: CheckContext) -> PortProbe | None:
-    """Probe like a container on a plugin network, from the gateway bridge, which may not exist yet."""
-    own = find_interface_address(context.settings.docker_bridge)
-    if own is None or context.report is None or "DNS" not in context.report:
-        return None
-    gateway = find_interface_address(DOCKER_GATEWAY_BRIDGE)
-    with suppress(HostError):  # already reported through `probe_error`
-        path = Path(DOCKER_GATEWAY_BRIDGE, own, format_address(parse_address(gateway or own) + 1))
-        result = probe_ports([("udp", DNS_PORT)], path)
-        may_get_zone = gateway is None and _is_blocked_by_firewalld(result)
-        return None if may_get_zone and is_used_by_docker(context.settings.docker_bridge) else result
+def _admits_neighbours(probe: PortProbe | None) -> bool:
+    """Repeat a blocked probe from this host's own network, if that is private and so may hold the mesh."""
+    if probe is None or not probe.blocked or not ip_address(probe.own).is_private:
+        return False
+    with suppress(HostError):
+        path = Path(probe.device, probe.own, format_address(parse_address(probe.own) ^ 1))
+        return not probe_ports([entry.port for entry in probe.blocked], path).blocked
+    return False
+
+
+def _find_local_path(device: str) -> Path | None:
+    """Return the path from the next address on a device, such as that of a bridge's first container."""
+    own = find_interface_address(device)
+    return None if own is None else Path(device, own, format_address(parse_address(own) + 1))
+
+
+def _probe_tunnel(context: CheckContext) -> PortProbe | None:
+    ports = [("udp", choose_ports(context.port, context.clear_sources).vxlan)]
+    if context.clear_sources is not None and (path := _find_local_path(TUNNEL_DEVICE)):
+        with suppress(HostError):  # already reported through `probe_error`
+            return probe_ports(ports, path, outgoing=ports)
     return None
+
+
+def _probe_forwarding(bridge: str) -> PortProbe | None:
+    if (inside := _find_local_path(bridge)) and (outside := find_path(None)):
+        with suppress(HostError):  # doctor then makes no claim about forwarding
+            return probe_forwarding(inside, outside)
+    return None
+
+
+def _list_other_bridges(backend: str, known: Sequence[str]) -> list[str]:
+    """Return Docker's other bridges, and a wildcard for the default names, which also covers later ones."""
+    names = (name for _, name in socket.if_nameindex() if name not in known)
+    return [*iptables.read_docker_bridges(backend, names), "br-+"]
+
+
+def _probe_dns(context: CheckContext, other_bridges: Sequence[str]) -> Iterator[PortProbe]:
+    """Probe from the gateway bridge, which may not exist yet, and from the first of the other bridges."""
+    default = _find_local_path(context.settings.docker_bridge)
+    if default is None or context.report is None or "DNS" not in context.report:
+        return
+    ports = [("udp", DNS_PORT), ("tcp", DNS_PORT)]
+    gateway = _find_local_path(DOCKER_GATEWAY_BRIDGE)
+    with suppress(HostError):  # already reported through `probe_error`
+        result = probe_ports(ports, Path(DOCKER_GATEWAY_BRIDGE, default.own, (gateway or default).other))
+        may_get_zone = gateway is None and _is_blocked_by_firewalld(result)
+        if not (may_get_zone and is_used_by_docker(default.device)):
+            yield result
+        if path := next(filter(None, map(_find_local_path, other_bridges)), None):
+            yield probe_ports(ports, path._replace(own=default.own))
 
 
 def _is_blocked_by_firewalld(result: PortProbe) -> bool:

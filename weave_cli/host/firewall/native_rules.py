@@ -34,7 +34,7 @@ from weave_cli.host.netlink.netlink_socket import (
 #: In a listing, this comment and a chain's name precede the lines of `describe_chain`.
 INCOMPATIBLE_MARK: Final = "# incompatible chain"
 #: Stands for the conditions of a rule, and for any target except another chain.
-_UNKNOWN: Final = "--unknown"
+UNKNOWN: Final = "--unknown"
 _PLAIN_DROP: Final = re.compile(r'-A (?!WEAVE)(\S+)( -m comment --comment ("[^"]*"|\S+))? -j DROP')
 
 # From linux/netfilter.h and linux/netfilter/nf_tables.h.
@@ -79,8 +79,8 @@ def correct_drops(family: str, table: str, listing: Sequence[str]) -> list[str]:
     for chain in {match[1] for match in map(_PLAIN_DROP.fullmatch, listing) if match}:
         indexes = (index for index, line in enumerate(listing) if line.startswith(f"-A {chain} "))
         for index, rule in zip(indexes, _read_rules(family, table, chain), strict=False):
-            if rule.text == _UNKNOWN and _PLAIN_DROP.fullmatch(listing[index]):
-                lines[index] = f"-A {chain} {_UNKNOWN}"
+            if rule.text == UNKNOWN and _PLAIN_DROP.fullmatch(listing[index]):
+                lines[index] = f"-A {chain} {UNKNOWN}"
     return lines
 
 
@@ -127,9 +127,9 @@ def _describe_rule(expressions: Iterable[str]) -> str:
         case [name] | ["limit", name] if name in _LOGGING:
             return "-j LOG"
         case [*_, verdict] if verdict.startswith("-") and verdict != "-j DROP":
-            return f"{_UNKNOWN} {verdict}"
+            return f"{UNKNOWN} {verdict}"
         case _:
-            return _UNKNOWN
+            return UNKNOWN
 
 
 def _describe_expression(expression: bytes) -> str:

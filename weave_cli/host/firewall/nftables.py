@@ -30,6 +30,7 @@ from weave_cli.net.addresses import is_ipv6
 PREROUTING: Final = 0
 INPUT: Final = 1
 FORWARD: Final = 2
+OUTPUT: Final = 3
 
 #: The NFPROTO_* values, with their names in nft(8).
 FAMILIES: Final = {1: "inet", 2: "ip", 3: "arp", 5: "netdev", 7: "bridge", 10: "ip6"}
@@ -151,8 +152,11 @@ def has_foreign_filter() -> bool:
 
 
 @contextmanager
-def tracing(source: str, destination: str) -> Iterator[socket.socket]:
-    """Enable tracing of packets between the addresses, for `find_dropping_chain`. Raises OSError."""
+def tracing(source: str, destination: str, *, hook: str = "prerouting") -> Iterator[socket.socket]:
+    """Enable tracing of packets between the addresses, for `find_dropping_chain`. Raises OSError.
+
+    For packets that this host sends, `hook` must be `output`.
+    """
     # Slow to import, and only needed once a probe has been dropped.
     from pyroute2.netlink.exceptions import NetlinkError
     from pyroute2.nftables.expressions import genex
@@ -177,9 +181,7 @@ def tracing(source: str, destination: str) -> Iterator[socket.socket]:
         try:
             nft.begin()
             nft.table("add", name=_OWN_TABLE)
-            nft.chain(
-                "add", table=_OWN_TABLE, name="trace", hook="prerouting", priority=_TRACE_PRIORITY, policy=1
-            )
+            nft.chain("add", table=_OWN_TABLE, name="trace", hook=hook, priority=_TRACE_PRIORITY, policy=1)
             nft.rule("add", table=_OWN_TABLE, chain="trace", expressions=(matches, [load_true, trace]))
             nft.commit()
             yield events
@@ -206,6 +208,11 @@ def find_dropping_chain(events: socket.socket) -> DroppingChain | None:
                 verdict = read_attributes(attributes.get(_TRACE_VERDICT, b"")).get(_VERDICT_CODE)
                 if _DROP in (verdict, attributes.get(_TRACE_POLICY)):
                     return DroppingChain(
-                        FAMILIES.get(family, str(family)), table, base_chain, chain, is_leaving
+                        FAMILIES.get(family, str(family)),
+                        table,
+                        base_chain,
+                        chain,
+                        is_leaving,
+                        verdict != _DROP,
                     )
     return None

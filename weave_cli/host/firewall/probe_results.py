@@ -14,7 +14,7 @@ Port = tuple[str, int]
 class DroppingChain(NamedTuple):
     """Where nftables dropped a packet: in `chain`, which is `base_chain` or was reached from it.
 
-    `is_leaving` means that the packet already had an output device.
+    `is_leaving` means that the packet already had an output device, and `is_policy` that no rule dropped it.
     """
 
     family: str
@@ -22,6 +22,7 @@ class DroppingChain(NamedTuple):
     base_chain: str
     chain: str
     is_leaving: bool = False
+    is_policy: bool = False
 
     def __str__(self) -> str:
         if self.is_firewalld:
@@ -30,11 +31,6 @@ class DroppingChain(NamedTuple):
             table = "" if self.table == "filter" else f", table {self.table}"
             return f"chain {self.chain} of {self.family}tables{table}"
         return f"chain {self.chain} of the nftables table {self.family} {self.table}"
-
-    @property
-    def insert(self) -> str:
-        """The start of an nft command that inserts a rule at the top of the base chain."""
-        return f"nft insert rule {self.family} {self.table} {self.base_chain}"
 
     @property
     def is_firewalld(self) -> bool:
@@ -56,10 +52,12 @@ class BridgeProbe(NamedTuple):
 
 
 class BlockedPort(NamedTuple):
-    """A port that other hosts cannot reach, with the chain that drops their packets, if known."""
+    """A port that a probe did not reach, with the chain that dropped the packet, if known."""
 
     port: Port
     dropping_chain: DroppingChain | None
+    drops_replies: bool = False
+    """Packets to this UDP port are dropped even after this host has sent from it."""
 
 
 class PortProbe(NamedTuple):
@@ -71,8 +69,10 @@ class PortProbe(NamedTuple):
     own: str = ""
     other: str = ""
     """The address of the simulated host, which sent to `own`."""
-    blocked_outgoing: tuple[Port, ...] = ()
+    blocked_outgoing: tuple[BlockedPort, ...] = ()
     """The ports of that host that this one cannot reach, of those that were probed."""
+    skipped: int = 0
+    """The number of rules that the probe could not apply."""
 
 
 def is_iptables_table(family: str, table: str) -> bool:

@@ -1,7 +1,7 @@
 """Send probe packets to find out what the firewall allows, whichever program created its rules.
 
-Traffic between containers is probed on the weave bridge. Ports are probed against a copy of the rules in a
-temporary network namespace, so no packet leaves the host.
+Traffic between containers is probed on the weave bridge. Ports and forwarding are probed against a copy of
+the rules in a temporary network namespace, so no packet leaves the host.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import itertools
 import os
 import re
 import socket
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from typing import Final, NamedTuple
@@ -19,10 +19,18 @@ from weave_cli.base.errors import HostError
 from weave_cli.base.host_text import clean_name
 from weave_cli.host.devices.veth import create_endpoint_veth
 from weave_cli.host.firewall.iptables import LEGACY, NFT, find_backend, for_ipv6, list_rules
-from weave_cli.host.firewall.native_rules import INCOMPATIBLE_MARK
-from weave_cli.host.firewall.nftables import INPUT, PREROUTING, find_dropping_chain, list_base_chains, tracing
+from weave_cli.host.firewall.native_rules import INCOMPATIBLE_MARK, UNKNOWN
+from weave_cli.host.firewall.nftables import (
+    FORWARD,
+    INPUT,
+    OUTPUT,
+    PREROUTING,
+    find_dropping_chain,
+    list_base_chains,
+    tracing,
+)
 from weave_cli.host.firewall.own_rules import read_mesh_address
-from weave_cli.host.firewall.probe_results import BlockedPort, BridgeProbe, Port, PortProbe
+from weave_cli.host.firewall.probe_results import BlockedPort, BridgeProbe, DroppingChain, Port, PortProbe
 from weave_cli.host.firewall.program_names import find_installed_name
 from weave_cli.host.netlink.ip_sockets import family_of
 from weave_cli.host.netlink.iproute import call_iproute
@@ -37,6 +45,7 @@ from weave_cli.host.netlink.links import (
 )
 from weave_cli.host.netlink.netns import call_in_namespace_fd, call_in_new_namespace, open_new_namespace
 from weave_cli.host.system.binaries import run_program
+from weave_cli.host.system.sysctls import set_sysctls
 from weave_cli.net.addresses import Cidr, format_address, is_ipv6, parse_any_cidr
 
 #: Matches the prefix of container veth pairs, so that a reset removes what a killed process leaves behind.
@@ -45,10 +54,10 @@ _BRIDGE_TIMEOUT_S = 1.0
 _PORT_TIMEOUT_S = 0.5
 _REMOTE_DEVICE: Final = "other"  # the simulated remote host's device
 _IPTABLES_TABLES: Final = ("raw", "mangle", "filter")
-#: The table and chain in which doctor also looks for rules against outgoing packets.
-_OUTPUT: Final = ("filter", "OUTPUT")
-#: ipset sets are not copied, so rules that match one are skipped. They are usually ban lists.
-_NOT_COPIED: Final = "--match-set"
+#: Rules that cannot be copied: they need an ipset, or iptables cannot print them. Most are ban lists.
+_NOT_COPIED: Final = re.compile(rf" (--(match|add|del)-set |{UNKNOWN}$)")
+#: Stands for containers' outbound traffic. A firewall that restricts it usually still allows HTTPS.
+HTTPS_PORT: Final = 443
 
 
 class _Endpoint(NamedTuple):
@@ -121,7 +130,7 @@ def _open_socket(
     return call_in_namespace_fd(namespace, lambda: socket.socket(family, kind))
 
 
-def _arrives(source: socket.socket, target: socket.socket, timeout_s: float) -> bool:
+def _arrives(source: socket.socket, target: socket.socket, timeout_s: float = _PORT_TIMEOUT_S) -> bool:
     source.settimeout(timeout_s)
     target.settimeout(timeout_s)
     try:
@@ -144,7 +153,7 @@ class Path(NamedTuple):
 
 
 def find_path(other: str | None, *, ipv6: bool = False) -> Path | None:
-    """Find the path from the host `other`, or from any host on the default route if that is None.
+    """Find the path from the host `other`, or from a host on the internet if that is None.
 
     Returns None if there is no route, or if `--host` excludes that address family.
     """
@@ -157,10 +166,7 @@ def find_path(other: str | None, *, ipv6: bool = False) -> Path | None:
         source = route.get_attr("RTA_PREFSRC")
         if source is not None and not source.startswith("fe80:"):
             device = clean_name(socket.if_indextoname(route.get_attr("RTA_OIF")))
-            gateway = None if ipv6 else route.get_attr("RTA_GATEWAY")  # IPv6 gateways are usually link-local
-            return Path(
-                device, source if own in (None, "0.0.0.0") else str(own), other or gateway or external
-            )
+            return Path(device, source if own in (None, "0.0.0.0") else str(own), other or external)
     return None
 
 
@@ -170,81 +176,144 @@ def probe_ports(ports: Sequence[Port], path: Path, *, outgoing: Sequence[Port] =
     Raises HostError if the firewall rules cannot be copied.
     """
     ipv6 = is_ipv6(path.own)
-    iptables, nftables = _read_rules(ipv6=ipv6)
-    inputs = [*iptables, (["nft", "-f", "-"], nftables)] if nftables else iptables
-    # Some rules cannot be created unless the devices that they name exist.
-    devices = {clean_name(name) for _, name in socket.if_nameindex()}
-    devices &= set(re.findall(r"[^\s\"',{}]+", nftables))
+    rules = _read_rules((PREROUTING, INPUT, OUTPUT), ipv6=ipv6)
 
     def run() -> PortProbe:
-        with open_new_namespace() as remote_namespace:
-            _connect_namespaces(path, remote_namespace, devices)
-            for command, text in inputs:
-                if (result := run_program(command, stdin=text + "\n")).returncode != 0:
-                    raise HostError(f"cannot copy the firewall rules: {result.stderr.strip()}")
-            blocked = tuple(filter(None, (_probe_port(port, path, remote_namespace) for port in ports)))
-            unreachable = tuple(port for port in outgoing if not _leaves(port, path, remote_namespace))
-            return PortProbe(
-                path.device, blocked, ipv6, own=path.own, other=path.other, blocked_outgoing=unreachable
-            )
+        with _simulate_link(path) as remote:
+            _copy_rules(rules)
+            blocked = tuple(filter(None, (_probe_incoming(port, path, remote) for port in ports)))
+            unreachable = tuple(filter(None, (_probe_outgoing(port, path, remote) for port in outgoing)))
+            return PortProbe(path.device, blocked, ipv6, path.own, path.other, unreachable, rules.skipped)
 
     return call_in_new_namespace(run)
 
 
-def _connect_namespaces(path: Path, remote_namespace: int, devices: set[str]) -> None:
-    """Make this namespace simulate the host, with these devices, and `remote_namespace` another host."""
+def probe_forwarding(inside: Path, outside: Path) -> PortProbe:
+    """Find out whether the container `inside.other` can connect to the machine `outside.other`, in IPv4.
 
-    def set_up(device: str, own: str, other: str) -> None:
-        bits = 128 if is_ipv6(own) else 32
+    Raises HostError if the firewall rules cannot be copied.
+    """
+    rules = _read_rules((PREROUTING, FORWARD), ipv6=False)
+
+    def run() -> PortProbe:
+        with (
+            _simulate_link(inside, beyond=outside.other) as container,
+            _simulate_link(outside, beyond=inside.other) as machine,
+            _open_socket(container, socket.SOCK_STREAM) as source,
+            _open_socket(machine, socket.SOCK_STREAM) as target,
+        ):
+            if set_sysctls({"ipv4/ip_forward": "1"}):
+                raise HostError("cannot turn on forwarding in a temporary network namespace")
+            _copy_rules(rules)
+            target.bind((outside.other, HTTPS_PORT))
+            passes, chain = _trace(lambda: _arrives(source, target), inside.other, outside.other)
+            blocked = () if passes else (BlockedPort(("tcp", HTTPS_PORT), chain),)
+            return PortProbe(outside.device, blocked, other=outside.other, skipped=rules.skipped)
+
+    return call_in_new_namespace(run)
+
+
+@contextmanager
+def _simulate_link(path: Path, *, beyond: str = "") -> Iterator[int]:
+    """Make this namespace simulate the host, and yield the namespace of the machine `path.other`.
+
+    That machine reaches the address `beyond` through the host.
+    """
+    bits = 128 if is_ipv6(path.own) else 32
+
+    def set_up(device: str, own: str, other: str, routed: str = "") -> None:
         index = _set_up(device, own, bits)
         with kernel_errors(f"set up {device}"):
-            call_iproute(lambda netlink: netlink.route("add", dst=f"{other}/{bits}", oif=index))
+            call_iproute(lambda netlink: netlink.route("add", dst=f"{other}/{bits}", oif=index, scope="link"))
+            if routed:
+                call_iproute(lambda netlink: netlink.route("add", dst=f"{routed}/{bits}", gateway=other))
 
-    with kernel_errors("create the devices for probing ports"):
-        for name in devices - {path.device, "lo"}:
-            create_link(name, "bridge")
-        create_link(path.device, "veth", peer={"ifname": _REMOTE_DEVICE, "net_ns_fd": remote_namespace})
-        change_link(get_link("lo").index, state="up")
-    set_up(path.device, path.own, path.other)
-    call_in_namespace_fd(remote_namespace, lambda: set_up(_REMOTE_DEVICE, path.other, path.own))
-
-
-def _probe_port(port: Port, path: Path, remote_namespace: int) -> BlockedPort | None:
-    protocol, number = port
-    kind = socket.SOCK_STREAM if protocol == "tcp" else socket.SOCK_DGRAM
-    with ExitStack() as stack:
-        target = stack.enter_context(socket.socket(family_of(path.own), kind))
-        target.bind((path.own, number))
-        events = None
-        with suppress(OSError):
-            events = stack.enter_context(tracing(path.other, path.own))
-        if _arrives(
-            stack.enter_context(_open_socket(remote_namespace, kind, target.family)), target, _PORT_TIMEOUT_S
-        ):
-            return None
-        return BlockedPort(port, None if events is None else find_dropping_chain(events))
+    with open_new_namespace() as remote:
+        with kernel_errors("create the devices for probing the firewall"):
+            create_link(path.device, "veth", peer={"ifname": _REMOTE_DEVICE, "net_ns_fd": remote})
+            change_link(get_link("lo").index, state="up")
+        set_up(path.device, path.own, path.other)
+        call_in_namespace_fd(remote, lambda: set_up(_REMOTE_DEVICE, path.other, path.own, beyond))
+        yield remote
 
 
-def _leaves(port: Port, path: Path, remote_namespace: int) -> bool:
+def _probe_incoming(port: Port, path: Path, remote: int) -> BlockedPort | None:
     protocol, number = port
     kind = socket.SOCK_STREAM if protocol == "tcp" else socket.SOCK_DGRAM
     family = family_of(path.own)
-    with socket.socket(family, kind) as source, _open_socket(remote_namespace, kind, family) as target:
+    with socket.socket(family, kind) as target, _open_socket(remote, kind, family) as source:
+        target.bind((path.own, number))
+        source.bind((path.other, 0))
+        passes, chain = _trace(lambda: _arrives(source, target), path.other, path.own)
+        if passes:
+            return None
+        drops_replies = protocol == "udp" and not (_arrives(target, source) and _arrives(source, target))
+        return BlockedPort(port, chain, drops_replies)
+
+
+def _probe_outgoing(port: Port, path: Path, remote: int) -> BlockedPort | None:
+    """A raw socket receives the first packet, so that the rules for replies do not affect the result."""
+    protocol, number = port
+    kind = socket.SOCK_STREAM if protocol == "tcp" else socket.SOCK_DGRAM
+    family = family_of(path.own)
+    ip_protocol = socket.IPPROTO_TCP if protocol == "tcp" else socket.IPPROTO_UDP
+    target = call_in_namespace_fd(remote, lambda: socket.socket(family, socket.SOCK_RAW, ip_protocol))
+
+    def leaves() -> bool:
+        with suppress(OSError):  # a timeout, or a reject from the firewall
+            source.connect_ex((path.other, number))
+            if protocol == "udp":
+                source.send(b"weave")
+            return bool(target.recv(1))
+        return False
+
+    with target, socket.socket(family, kind) as source:
+        target.settimeout(_PORT_TIMEOUT_S)
+        source.setblocking(False)
         source.bind((path.own, 0 if protocol == "tcp" else number))  # as the router does
-        target.bind((path.other, number))
-        return _arrives(source, target, _PORT_TIMEOUT_S)
+        passes, chain = _trace(leaves, path.own, path.other, hook="output")
+        return None if passes else BlockedPort(port, chain)
 
 
-def _read_rules(*, ipv6: bool) -> tuple[list[tuple[list[str], str]], str]:
-    """Read the rules for incoming packets, as iptables commands with their input and input for `nft -f`."""
+def _trace(
+    send: Callable[[], bool], source: str, destination: str, *, hook: str = "prerouting"
+) -> tuple[bool, DroppingChain | None]:
+    """Return the result of `send`, and the chain that dropped its packet if nftables can tell."""
+    with ExitStack() as stack:
+        events = None
+        with suppress(OSError):
+            events = stack.enter_context(tracing(source, destination, hook=hook))
+        passes = send()
+        return passes, None if passes or events is None else find_dropping_chain(events)
+
+
+class _Rules(NamedTuple):
+    inputs: list[tuple[list[str], str]]
+    """The commands that create the rules, each with its input."""
+    devices: set[str]
+    """Some rules cannot be created unless the devices that they name exist."""
+    skipped: int
+
+
+def _copy_rules(rules: _Rules) -> None:
+    with kernel_errors("create the devices for probing the firewall"):
+        for name in rules.devices - {clean_name(name) for _, name in socket.if_nameindex()}:
+            create_link(name, "bridge")
+    for command, text in rules.inputs:
+        if (result := run_program(command, stdin=text + "\n")).returncode != 0:
+            raise HostError(f"cannot copy the firewall rules: {result.stderr.strip()}")
+
+
+def _read_rules(hooks: Sequence[int], *, ipv6: bool) -> _Rules:
+    """Read the tables that filter packets at these hooks."""
     family = "ip6" if ipv6 else "ip"
     tables = dict.fromkeys(
         (chain.family, chain.table)
         for chain in list_base_chains()
-        if chain.family in ("inet", family) and chain.kind != "nat"
-        if chain.hook in (PREROUTING, INPUT) or (chain.family, chain.table, chain.name) == (family, *_OUTPUT)
+        if chain.family in ("inet", family) and chain.kind != "nat" and chain.hook in hooks
     )
-    iptables = []
+    skipped = 0
+    inputs = []
     for backend, table in itertools.product((NFT, LEGACY), _IPTABLES_TABLES):
         program = for_ipv6(backend) if ipv6 else backend
         # Listing a table would create it.
@@ -252,13 +321,18 @@ def _read_rules(*, ipv6: bool) -> tuple[list[tuple[list[str], str]], str]:
             if any(rule.startswith(INCOMPATIBLE_MARK) for rule in rules):
                 continue  # only nft can copy this table
             restore = find_installed_name(f"{program}-restore")
-            iptables.append(([restore, "-w"], "\n".join(_as_restorable(table, rules))))
+            copied = [rule for rule in rules if not _NOT_COPIED.search(rule)]
+            skipped += len(rules) - len(copied)
+            inputs.append(([restore, "-w"], "\n".join(_as_restorable(table, copied))))
             if backend == NFT:
                 del tables[family, table]
     outputs = [run_program(["nft", "list", "table", *table]) for table in tables]
     if failed := next((output.stderr.strip() for output in outputs if output.returncode != 0), None):
         raise HostError(f"nft cannot list a table: {failed}")
-    return iptables, "\n".join(_without_owner(output.stdout) for output in outputs)
+    if nftables := "\n".join(_without_owner(output.stdout) for output in outputs):
+        inputs.append((["nft", "-f", "-"], nftables))
+    devices = {clean_name(name) for _, name in socket.if_nameindex()}
+    return _Rules(inputs, devices & set(re.findall(r"[^\s\"',{}]+", nftables)), skipped)
 
 
 def _as_restorable(table: str, rules: list[str]) -> Iterator[str]:
@@ -270,7 +344,7 @@ def _as_restorable(table: str, rules: list[str]) -> Iterator[str]:
             yield f":{rest} [0:0]"
         elif command_option == "-N":
             yield f":{rest} - [0:0]"
-        elif _NOT_COPIED not in rule:
+        else:
             yield rule
     yield "COMMIT"
 

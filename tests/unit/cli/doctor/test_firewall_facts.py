@@ -44,14 +44,16 @@ def test_blocked_dns_is_excused_before_the_first_container_only_if_docker_uses_f
     monkeypatch.setattr(firewall_facts, "find_interface_address", {"docker0": "172.17.0.1"}.get)
     monkeypatch.setattr(firewall_facts, "probe_ports", lambda *_: blocked)
     context = CheckContext(settings=read_settings({}), report=cast(Report, {"DNS": {}}))
-    assert firewall_facts._probe_dns(context) is (blocked if is_reported else None)
+    assert list(firewall_facts._probe_dns(context, [])) == ([blocked] if is_reported else [])
 
 
 def test_a_peer_that_is_not_connected_is_probed_first(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(firewall_facts, "is_behind_weave", lambda _: False)
     monkeypatch.setattr(firewall_facts, "is_needed", lambda _: True)
     states = {"192.0.2.1:6783": "established", "192.0.2.2:6783": "failed"}
-    connections = [{"Address": address, "State": state} for address, state in states.items()]
+    connections = [
+        {"Address": address, "State": state, "Outbound": True} for address, state in states.items()
+    ]
     report = cast(Report, {"Router": {"Connections": connections}})
     context = CheckContext(settings=read_settings({}), report=report)
     assert firewall_facts._list_peers(context, ipv6=False) == ["192.0.2.2", "192.0.2.1"]

@@ -10,6 +10,7 @@ from typing import Final
 
 from weave_cli.base.errors import DockerError, HostError
 from weave_cli.base.escaping import escape_line
+from weave_cli.base.fixes import advise, decide
 from weave_cli.base.names import MODULES_FILE, PLUGIN_DRIVERS
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, note
@@ -24,6 +25,10 @@ from weave_cli.host.system.binaries import run_program
 from weave_cli.net.networks import find_network
 
 _CODE: Final = "firewall.unfiltered"
+_FILTERING_COST: Final = (
+    "With filtering, your forward chains and their policies apply within every bridge,"
+    " and cut off all containers and virtual machines that they do not accept"
+)
 
 
 def check_unfiltered_bridges(context: CheckContext) -> Iterator[Finding]:
@@ -43,9 +48,9 @@ def check_unfiltered_bridges(context: CheckContext) -> Iterator[Finding]:
             _CODE,
             f"a firewall rule has no effect between containers: {escape_line(rules[0])}{more}",
             why="this host does not filter traffic within bridges, so the rule sees only routed packets",
-            fix=f"{_advise_filtering()}  # your rules and default policies then apply within all bridges;"
-            f" for the next boot, list br_netfilter in {MODULES_FILE}."
-            " Or move the rule to an nftables table of the family bridge",
+            fix=advise("move the rule to an nftables table of the family bridge")
+            + decide(_FILTERING_COST, _advise_filtering(), when="To filter all bridges instead")
+            + advise(f"for the next boot, list br_netfilter in {MODULES_FILE}"),
         )
 
 

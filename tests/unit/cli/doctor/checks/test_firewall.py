@@ -4,10 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from tests.advice import fill_in
+from tests.advice import decided, fill_in
 from tests.unit.cli.doctor.checks.support import list_problems
-from weave_cli.cli.doctor.checks.firewall import FirewallState, check_firewall
+from weave_cli.base.fixes import Safe, paste
+from weave_cli.cli.doctor.checks.firewall import check_firewall
 from weave_cli.cli.doctor.findings import Verdict
+from weave_cli.cli.doctor.firewall_state import FirewallState
 from weave_cli.host.firewall.probe_results import BlockedPort, BridgeProbe, DroppingChain, PortProbe
 
 _FIREWALL = FirewallState(
@@ -18,6 +20,7 @@ _FIREWALL = FirewallState(
     ports=(("tcp", 6783), ("udp", 6783), ("udp", 6784)),
     router_runs=True,
     has_bridge=True,
+    resume=paste(Safe.RESUME),
     bridge_probe=BridgeProbe(passes=True),
     port_probe=PortProbe("eth0", ()),
     peers=("192.0.2.7", "192.0.2.8"),
@@ -30,6 +33,10 @@ _CHANGED_BACKEND = replace(
     nftables_bridges=("docker0",),
     listing=("-P INPUT ACCEPT", "-P FORWARD DROP", "-N DOCKER-USER", "-A FORWARD -j DOCKER-USER"),
 )
+
+_BOTH_BACKENDS = replace(_CHANGED_BACKEND, listing=("-P FORWARD DROP", "-A FORWARD -j DOCKER-FORWARD"))
+
+_UFW = ("-N ufw-user-input", "-A ufw-before-input -j ufw-user-input")
 
 _HIGH_PORTS = "-A OUTPUT -p tcp -m tcp --dport 1024:65535 -j DROP"
 
@@ -48,6 +55,11 @@ def blocking(
     return replace(listing(*rules, policy=policy), port_probe=probe)
 
 
+def blocking_dns(bridge: str, protocol: str) -> FirewallState:
+    probe = PortProbe(bridge, (BlockedPort((protocol, 53), None),), own="172.17.0.1")
+    return replace(_FIREWALL, dns_probes=(probe,))
+
+
 @pytest.mark.parametrize(
     ("state", "expected"),
     [
@@ -59,10 +71,9 @@ def blocking(
         ),
         (_CHANGED_BACKEND, ["firewall.forward warning"]),
         (replace(_CHANGED_BACKEND, nftables_bridges=()), []),
-        (
-            replace(_CHANGED_BACKEND, listing=("-P FORWARD DROP", "-A FORWARD -j DOCKER-FORWARD")),
-            ["firewall.backend warning"],
-        ),
+        (_BOTH_BACKENDS, ["firewall.backend note"]),
+        (replace(_BOTH_BACKENDS, docker_firewall="iptables"), ["firewall.backend warning"]),
+        (replace(_BOTH_BACKENDS, docker_firewall="nftables"), ["firewall.backend warning"]),
         (replace(_CHANGED_BACKEND, listing=("-P FORWARD ACCEPT", "-N DOCKER-USER")), []),
         (
             replace(_CHANGED_BACKEND, listing=("-P FORWARD DROP", "-A FORWARD -o docker_gwbridge -j ACCEPT")),
@@ -96,11 +107,11 @@ def blocking(
         (listing("-A WEAVE-INPUT -i docker0 -p udp -m udp --dport 6784 -j DROP"), []),
         (replace(_FIREWALL, bridge_probe=BridgeProbe(passes=False)), ["firewall.bridge failure"]),
         (replace(_FIREWALL, bridge_probe=None), []),
-        (replace(_FIREWALL, dns_probe=PortProbe("docker_gwbridge", ())), []),
-        (
-            replace(_FIREWALL, dns_probe=PortProbe("docker_gwbridge", (BlockedPort(("udp", 53), None),))),
-            ["firewall.dns failure"],
-        ),
+        (replace(_FIREWALL, dns_probes=(PortProbe("docker_gwbridge", ()),)), []),
+        (blocking_dns("docker_gwbridge", "udp"), ["firewall.dns failure"]),
+        (blocking_dns("docker_gwbridge", "tcp"), ["firewall.dns note"]),
+        (blocking_dns("br-1", "udp"), ["firewall.dns note"]),
+        (replace(blocking_dns("br-1", "udp"), is_default_dns=True), ["firewall.dns warning"]),
         (blocking(6783, policy="DROP"), ["firewall.policy warning"]),
         (listing(policy="DROP"), []),  # some rule lets them through
         (replace(_FIREWALL, port_probe=None, probe_error="program nft not found"), ["firewall.ports note"]),
@@ -114,7 +125,7 @@ def test_firewall(state: FirewallState, expected: list[str]) -> None:
 def test_blocking_rule_gets_an_exception_just_ahead_of_it(source: str, exception: str) -> None:
     state = blocking(6784, "-A INPUT -j bans", f"-A INPUT{source} -p udp -m udp --dport 6784 -j DROP")
     (finding,) = (entry for entry in check_firewall(state) if entry.verdict is Verdict.FAILURE)
-    assert finding.fix.startswith(f"iptables-nft -I INPUT 2{exception} -p udp --dport 6784 -j ACCEPT  #")
+    assert str(finding.fix).startswith(f"iptables-nft -I INPUT 2{exception} -p udp --dport 6784 -j ACCEPT  #")
 
 
 @pytest.mark.parametrize(
@@ -136,8 +147,16 @@ def test_no_fix_weakens_the_firewall() -> None:
         for finding in check_firewall(replace(_CHANGED_BACKEND, drops_bridged_ipv6=True))
         if finding.fix
     )
-    assert "-A FORWARD -i docker0 -j ACCEPT" in forward and " -P " not in forward
-    assert reverse_path.startswith("#")
+    assert "-A FORWARD -i docker0 -j ACCEPT" in decided(forward) and " -P " not in decided(forward)
+    assert str(forward).startswith("#") and str(reverse_path).startswith("#")
+
+
+@pytest.mark.parametrize("docker_firewall", ["iptables", "nftables", ""])
+def test_dockers_table_may_be_deleted_only_if_docker_says_that_it_uses_iptables(docker_firewall: str) -> None:
+    findings = check_firewall(replace(_BOTH_BACKENDS, docker_firewall=docker_firewall))
+    fix = "".join(str(finding.fix) for finding in findings)
+    assert ("nft delete table" in fix) == (docker_firewall == "iptables")
+    assert not fix.partition("#")[0]
 
 
 def test_docker_may_have_no_iptables_rules() -> None:
@@ -146,7 +165,7 @@ def test_docker_may_have_no_iptables_rules() -> None:
     assert (finding.code, finding.message) == ("firewall.backend", "rules are created with iptables")
 
 
-_IPTABLES = DroppingChain("ip", "filter", "INPUT", "INPUT")
+_IPTABLES = DroppingChain("ip", "filter", "INPUT", "INPUT", is_policy=True)
 
 _FIREWALLD = DroppingChain("inet", "firewalld", "filter_INPUT", "filter_INPUT")
 
@@ -159,29 +178,32 @@ _FIREWALLD = DroppingChain("inet", "firewalld", "filter_INPUT", "filter_INPUT")
             "iptables-nft -t filter -I INPUT -p udp --dport 6784 -j ACCEPT",
         ),
         (blocking(6784), "iptables-legacy -I INPUT -p udp --dport 6784 -j ACCEPT"),
-        (blocking(6784, "-N ufw-user-input", dropping_chain=_IPTABLES), "ufw allow 6784/udp"),
+        (blocking(6784, *_UFW, dropping_chain=_IPTABLES), "ufw allow 6784/udp"),
         (
-            replace(blocking(6784, dropping_chain=_FIREWALLD), zone="public"),
+            blocking(6784, "-N ufw-before-input", "-A INPUT -j ufw-before-input", dropping_chain=_IPTABLES),
+            "iptables-nft -t filter -I INPUT -p udp --dport 6784 -j ACCEPT",
+        ),
+        (
+            blocking(6784, *_UFW, dropping_chain=DroppingChain("ip", "filter", "INPUT", "provider")),
+            "iptables-nft -t filter -I INPUT -p udp --dport 6784 -j ACCEPT",
+        ),
+        (
+            replace(blocking(6784, dropping_chain=_FIREWALLD), zones={"eth0": "public"}),
             "firewall-cmd --permanent --zone=public --add-port=6784/udp;"
             " firewall-cmd --zone=public --add-port=6784/udp",
         ),
         (
-            blocking(
-                6784, "-N ufw-user-input", dropping_chain=DroppingChain("inet", "mine", "input", "more")
-            ),
-            "nft insert rule inet mine input udp dport 6784 accept"
+            blocking(6784, *_UFW, dropping_chain=DroppingChain("inet", "mine", "input", "more")),
+            "nft insert rule inet mine input 'udp dport 6784 accept'"
             "  # also add it to /etc/nftables.conf to make it permanent",
         ),
     ],
 )
 def test_ports_are_opened_in_the_firewall_that_blocks_them(state: FirewallState, command: str) -> None:
     (finding,) = (entry for entry in check_firewall(state) if entry.verdict is Verdict.WARNING)
-    fix, reminder, _ = finding.fix.partition("  # lasts until a reboot")
+    fix, reminder, _ = str(finding.fix).partition("  # lasts until a reboot")
     assert fix == command
     assert bool(reminder) == command.startswith("iptables")
-
-
-_UFW = ("-N ufw-user-input",)
 
 
 @pytest.mark.parametrize(
@@ -192,13 +214,13 @@ _UFW = ("-N ufw-user-input",)
         (blocking(6784, *_UFW), "ufw allow from {} to any port 6784 proto udp"),
         (blocking(6784, *_UFW, "-A ufw-user-input -p udp --dport 6784 -j DROP"), "in on eth0 from {} to any"),
         (blocking(6784, dropping_chain=_FIREWALLD), "family=ipv4 source address={} port port=6784"),
-        (blocking(6784, dropping_chain=DroppingChain("inet", "mine", "in", "in")), "ip saddr '{{ {} }}' udp"),
+        (blocking(6784, dropping_chain=DroppingChain("inet", "mine", "in", "in")), "ip saddr {{ {} }} udp"),
     ],
 )
 def test_without_encryption_a_rule_names_its_source(state: FirewallState, rule: str) -> None:
     def find_fix(**changes: object) -> str:
         (fix,) = (finding.fix for finding in check_firewall(replace(state, **changes)) if finding.fix)
-        return fix
+        return str(fix)
 
     known = find_fix(is_encrypted=False, peers=("192.0.2.7",))
     assert rule.format("192.0.2.7") in known and not known.startswith("#")
