@@ -6,7 +6,6 @@ import subprocess
 
 import pytest
 
-from tests.advice import covers
 from tests.fakes.mesh_reports import mesh_report
 from tests.kernel.namespaces import Host, Underlay, call_in
 from weave_cli.base.settings import read_settings
@@ -59,7 +58,6 @@ def test_rules_that_let_the_ports_through_are_not_reported(underlay: Underlay, r
     assert find_problems(make_host(underlay, rules)) == []
 
 
-@covers("firewall.ports", "firewall.policy")
 @pytest.mark.parametrize(
     ("rules", "message"),
     [

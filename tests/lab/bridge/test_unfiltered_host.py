@@ -2,7 +2,6 @@
 
 import pytest
 
-from tests.advice import covers
 from tests.lab.checks import ping, until, wait_for_ping
 from tests.lab.dns.probes import list_findings
 from tests.lab.firewalls import firewalls_on, run_nft
@@ -36,7 +35,6 @@ def check_dnat(host, server):
     until(lambda: f"{exposed}]" in host.run(last_request), 20, "the host keeps its own source address")
 
 
-@covers("firewall.unfiltered")
 @pytest.mark.guarantees("IP packets to another container on `docker_gwbridge`")
 @pytest.mark.plain_hosts
 def test_translation_isolation_and_the_operators_rules(spare_host):

@@ -4,7 +4,6 @@ import json
 
 import pytest
 
-from tests.advice import covers
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.firewalls import firewalls_on, start_firewalld
 from tests.lab.hosts import AS_DOCKER_USER
@@ -22,6 +21,7 @@ table inet filter {
     chain forward {
         type filter hook forward priority filter; policy drop;
         ct state established,related accept
+        iifname "docker*" accept
     }
 }
 """
@@ -48,10 +48,11 @@ def find_fixes(host, prefix=""):
 
 def apply_fixes(host, peer, *codes):
     host.run(f"weave connect {peer.ip}")
+    # Closed ports are only a note until the router finds a host missing or slow.
+    stderr = until(lambda: host.sh("weave status connections").stderr, 60, "the status warns")
     fixes = find_fixes(host)
     assert set(fixes) == set(codes)
-    assert all(peer.ip in command for command in fixes["firewall.policy"].partition("  # ")[0].split("; "))
-    stderr = host.sh("weave status connections").stderr
+    assert all(peer.ip in command for command in fixes["firewall.policy"].partition("  #")[0].split("; "))
     for fix in fixes.values():
         assert fix in stderr
         host.run(fix)
@@ -74,7 +75,6 @@ def check_wireguard_port_with_trusted_subnets(host):
     assert find_fixes(host) == {}
 
 
-@covers("firewall.bridge")
 def test_a_host_with_ufw_and_one_with_its_own_nftables_rules(two_hosts):
     first, second = two_hosts
     with firewalls_on(first, with_nft=False), firewalls_on(second):
