@@ -69,7 +69,7 @@ def test_page_and_terminal_follow_real_hosts(
 
         host3.run("WEAVE_PASSWORD=other weave launch-router $HOST1", timeout=120)
         page.shows(f"{host3.ip} ✕ refused")
-        page.shows("it has a password, but this host has none Fix: weave invite")
+        page.shows("it has a password, but this host has none Advice for this host (host1):")
         page.save_screenshot(tmp_path / "three-hosts.png")
         until(lambda: " refused " in _on_terminal(host3, "weave status"), 30, "host3 shows the refusal")
         listed = _on_terminal(host3, "weave status connections")

@@ -76,10 +76,11 @@ def check_range(address_range: str | None, reporter: Reporter) -> None:
     route, device = overlap
     if address_range is None:
         network = find_network_id(device)
-        removal = f" Or remove that Docker network: docker network rm {network}" if network else ""
+        removal = f" Or give up that Docker network and its settings, with 'docker network rm {network}'."
         raise HostError(
             f"the default address range {cidr} overlaps with the route {route} of this host ({device})",
-            hint=f"Choose another range with --ipalloc-range, the same one on all hosts.{removal}",
+            hint="Choose another range with --ipalloc-range, the same one on all hosts."
+            + (removal if network else ""),
             code=Code.RANGE_OVERLAP,
         )
     reporter.notice(

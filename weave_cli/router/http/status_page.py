@@ -14,6 +14,7 @@ from typing import Any
 
 from weave_cli.base.durations import describe_duration, format_milliseconds
 from weave_cli.base.errors import UsageError
+from weave_cli.base.fixes import Fix
 from weave_cli.base.names import MESH_NETWORK
 from weave_cli.net.addresses import (
     Address,
@@ -202,10 +203,16 @@ def _describe(host: Host) -> dict[str, Any]:
         "address": host.address,
         "isInMesh": host.is_in_mesh,
         "reason": host.reason,
-        "fix": str(host.fix).removeprefix("# "),
+        "fix": _format_fix(host.fix),
         "path": host.path,
         "roundTrip": "" if host.round_trip_ms is None else f"{format_milliseconds(host.round_trip_ms)} ms",
     }
+
+
+def _format_fix(fix: Fix) -> str:
+    """One line for each part. A decision stays a comment, so that pasting its line does nothing."""
+    comments = (f"# {comment}" if comment.command else str(comment) for comment in fix.comments)
+    return "\n".join((*fix.commands, *comments))
 
 
 def _list_subnets(

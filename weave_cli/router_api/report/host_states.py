@@ -12,6 +12,7 @@ from typing import Final
 
 from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.escaping import quote_argument
+from weave_cli.base.fixes import NO_FIX, Fix, advise, decide
 from weave_cli.router_api.report.advice import (
     ADD_ADDRESS_FAMILY,
     NO_ADDRESS_FAMILY,
@@ -22,6 +23,7 @@ from weave_cli.router_api.report.advice import (
     explain_failure,
 )
 from weave_cli.router_api.report.connections import find_failure, find_slowdown
+from weave_cli.router_api.report.decisions import advise_on_lost_host
 from weave_cli.router_api.report.host_evidence import Evidence, collect_evidence
 from weave_cli.router_api.report.ipam import describe_removal
 from weave_cli.router_api.report.mesh import (
@@ -32,6 +34,7 @@ from weave_cli.router_api.report.mesh import (
     Router,
 )
 from weave_cli.router_api.report.mtu import find_larger_containers, is_at_minimum
+from weave_cli.router_api.report.reinstalled_hosts import advise_on_replaced
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.report.slow_paths import (
     explain_missing_wireguard,
@@ -82,7 +85,7 @@ class Host:
     """Its IP address, if known."""
     state: HostState = HostState.OK
     reason: str = ""
-    fix: str = ""
+    fix: Fix = NO_FIX
     note: str = ""
     """Why its path is slower although nothing is broken. Names the host that is the cause."""
     seconds: int | None = None
@@ -164,7 +167,9 @@ def _explain_blocked_relay(host: Host, relay: str, port: int) -> Host:
         state=HostState.NOT_RESPONDING,
         reason=f"UDP {port} to its relay {relay} is blocked",
         # Earlier releases do not resume sleeve after its timeout.
-        fix=f"# open UDP port {port} between this host and the relay; upgrade a relay older than 0.10.1",
+        fix=advise(
+            f"open UDP port {port} between this host and the relay; upgrade a relay older than 0.10.1"
+        ),
         is_relay_blocked=True,
     )
 
@@ -181,11 +186,13 @@ def _assess_indirect(host: Host, attempt: LocalConnection | None, relay: str, ro
     if relay and attempt and (code := find_failure(attempt).code) in NO_ADDRESS_FAMILY:
         reason = f"no direct connection: this host has no IPv{4 if code is FailureCode.NO_IPV4 else 6}"
         return replace(host, reason=reason, fix=ADD_ADDRESS_FAMILY)
-    fix = f"weave connect {quote_argument(host.address)}"
+    fix = decide(
+        "This host then keeps dialling that address", f"weave connect {quote_argument(host.address)}"
+    )
     if attempt:
-        fix = f"{advise_on_ports(router['Port'])}, and TCP port {router['Port']}"
+        fix = advise_on_ports(router["Port"]) + advise(f"and TCP port {router['Port']}")
     elif find_nat(router, host.key):
-        fix = "# it is behind NAT, so it must connect to this host: run 'weave doctor' there"
+        fix = advise("it is behind NAT, so it must connect to this host: run 'weave doctor' there")
     return replace(host, reason="no direct connection", fix=fix)
 
 
@@ -244,11 +251,15 @@ def _assess_absent(host: Host, evidence: Evidence, report: Report) -> Host:
     host = replace(host, seconds=max(known_s, default=target.get("Seconds") if target else None))
     address = target["Address"] if target else host.address
     advice = explain_failure(failure, address, report["Router"], report.get("OnlyNetworks", ()))
-    fix = advice.fix if advice else "# check its power and network, then run 'weave doctor' there"
+    fix = advice.fix if advice else advise("check its power and network, then run 'weave doctor' there")
     skew = advice.meaning if advice and failure.skew_s is not None else ""
     if refusal := skew or REFUSALS.get(failure.code) or evidence.refusal.message:
         # A refused host never counts as gone: it is running, and its containers use its addresses.
         return replace(host, state=HostState.REFUSED, reason=refusal, fix=fix, may_run=True)
+    if evidence.successor:
+        reason = f"{evidence.successor} now has its address"
+        fix = advise_on_replaced(evidence.removal)
+        return replace(host, state=HostState.NOT_RESPONDING, reason=reason, fix=fix)
     missing = _explain_absence(replace(host, state=HostState.NOT_RESPONDING, fix=fix), evidence, failure)
     return _add_outlook(missing, evidence) if missing else replace(host, state=HostState.CONNECTING)
 
@@ -259,11 +270,10 @@ def _explain_absence(host: Host, evidence: Evidence, failure: Failure) -> Host |
     has_no_router = failure.code is FailureCode.CONNECTION_REFUSED
     has_just_left = evidence.absent_s is not None and evidence.absent_s < _RESTART_S
     if evidence.silent_s is not None and not has_no_router:
-        return replace(silent, fix="# check its power, and the network between the two hosts")
+        return replace(silent, fix=advise("check its power, and the network between the two hosts"))
     if has_just_left and (has_no_router or failure.code not in (*_TIMEOUTS, *_FAILURES)):
-        return replace(
-            host, reason="restarting or stopped", fix="# wait, or run 'weave launch --resume' there"
-        )
+        fix = advise("wait, or run 'weave status' there, which says how to start it")
+        return replace(host, reason="restarting or stopped", fix=fix)
     if not host.owned and not failure.message and (host.seconds or 0) < CONNECT_S:
         return None
     if failure.code in _TIMEOUTS:
@@ -282,9 +292,10 @@ def _add_outlook(host: Host, evidence: Evidence) -> Host:
     if (host.seconds or 0) >= GONE_AFTER_S:
         host = replace(host, state=HostState.GONE)
         if host.owned:
-            fix = f"# start it, or if it never comes back, on one host only: {evidence.removal}"
-            host = replace(host, fix=fix)
-    return replace(host, fix=f"# wait: {describe_removal(evidence.lease)}") if evidence.lease else host
+            host = replace(host, fix=advise("Start it again.") + advise_on_lost_host(evidence.removal))
+    if evidence.lease:
+        return replace(host, fix=advise(f"wait: {describe_removal(evidence.lease)}"))
+    return host
 
 
 def _assess_while_rejected(host: Host, refusing: Host) -> Host:
@@ -295,6 +306,6 @@ def _assess_while_rejected(host: Host, refusing: Host) -> Host:
         host,
         state=HostState.NOT_RESPONDING,
         reason=f"unknown while {refusing.label} is refused",
-        fix="# fix the refused connection first",
+        fix=advise("fix the refused connection first"),
         may_run=True,
     )

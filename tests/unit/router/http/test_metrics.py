@@ -112,6 +112,7 @@ def test_ipam_and_dns_metrics_cover_this_host_and_unreachable_peers() -> None:
     assert actual == [
         "weave_dns_entries 1",
         "weave_duplicate_addresses 0",
+        "weave_healthy 0",
         "weave_ipam_pending_allocates 1",
         "weave_ipam_pending_claims 0",
         "weave_ipam_unreachable_count 1",
@@ -129,6 +130,7 @@ def test_disabled_components_have_no_metrics() -> None:
     del report["IPAM"], report["DNS"]
     assert set(types(metrics(report))) - PROCESS_METRICS == {
         "weave_connections",
+        "weave_healthy",
         "weave_hosts",
         "weave_host_problem",
         "weave_duplicate_addresses",
