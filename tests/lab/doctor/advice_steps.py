@@ -174,7 +174,7 @@ def end_a_conflict(scene: Scene) -> None:
     _, host, peer = scene
     host.run("docker stop weave")
     peer.run("weave network rm back && weave network create --internal --subnet 10.60.3.0/24 back")
-    paste(host, "firewall.policy")  # no peer is known now
+    host.run("\n".join(list_fixes(host, "firewall.policy")))  # no peer is known now, so it admits none
     host.run("docker start weave")
     until(lambda: problems(host) == [("back", host.name, "blocked")], 60, "the conflict is known")
     assert "docker stop" not in host.run("weave status"), "the router does not know the containers"

@@ -10,7 +10,6 @@ from typing import Any, Final
 
 from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import ExitStatus
-from weave_cli.base.fixes import Fix
 from weave_cli.base.settings import Settings
 from weave_cli.cli.doctor.connectivity.results import TargetResult
 from weave_cli.cli.doctor.connectivity.runner import run_test
@@ -86,7 +85,7 @@ def format_findings(results: Findings, *, fold: bool = False) -> Iterator[str]:
             if finding.why:
                 yield wrap("          why: ", finding.why)
             if finding.fix:
-                yield wrap_fix("          fix: ", _to_fix(finding.fix))
+                yield wrap_fix("          fix: ", finding.fix)
         if not fold:
             yield ""
     if fold:
@@ -96,10 +95,6 @@ def format_findings(results: Findings, *, fold: bool = False) -> Iterator[str]:
         f"{count} {verdict.label}{'s' if count > 1 and verdict is not Verdict.OK else ''}"
         for verdict, count in sorted(counts.items(), reverse=True)
     )
-
-
-def _to_fix(fix: Fix | str) -> Fix:
-    return fix if isinstance(fix, Fix) else Fix((fix,), ())
 
 
 def connectivity(*, action: str, hosts: tuple[str, ...] | None) -> int:
@@ -145,7 +140,7 @@ def format_results(results: Sequence[TargetResult]) -> Iterator[str]:
             yield wrap("  not tested: ", result.skipped)
         if result.loss is not None:
             yield wrap(f"  lost at {paint(result.loss.leg, 'strong')}: ", result.loss.reason)
-            yield wrap_fix("  check: ", _to_fix(result.loss.fix))
+            yield wrap_fix("  check: ", result.loss.fix)
         if result.notice:
             yield wrap(f"  {paint('WARNING', 'warn')} ", result.notice)
     failed = sum(result.loss is not None for result in results)

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 
-from weave_cli.base.fixes import Fix
+from weave_cli.base.fixes import NO_FIX, Fix
 
 
 class Verdict(IntEnum):
@@ -31,8 +31,7 @@ class Finding:
     verdict: Verdict
     message: str
     why: str = ""
-    fix: Fix | str = ""
-    """A line for a shell on this host. Remarks and alternatives are a trailing comment, or all of it."""
+    fix: Fix = NO_FIX
 
 
 #: Findings by category.
@@ -43,21 +42,16 @@ def ok(code: str, message: str) -> Finding:
     return Finding(code=code, verdict=Verdict.OK, message=message)
 
 
-def note(code: str, message: str, *, why: str = "", fix: Fix | str = "") -> Finding:
+def note(code: str, message: str, *, why: str = "", fix: Fix = NO_FIX) -> Finding:
     return Finding(code=code, verdict=Verdict.NOTE, message=message, why=why, fix=fix)
 
 
-def warning(code: str, message: str, *, why: str, fix: Fix | str) -> Finding:
+def warning(code: str, message: str, *, why: str, fix: Fix) -> Finding:
     return Finding(code=code, verdict=Verdict.WARNING, message=message, why=why, fix=fix)
 
 
-def failure(code: str, message: str, *, why: str, fix: Fix | str) -> Finding:
+def failure(code: str, message: str, *, why: str, fix: Fix) -> Finding:
     return Finding(code=code, verdict=Verdict.FAILURE, message=message, why=why, fix=fix)
-
-
-def as_comment(text: str) -> str:
-    """Turn prose, such as an error's hint, into a fix that is safe to paste."""
-    return f"# {' '.join(text.split())}" if text else ""
 
 
 def find_worst(results: Findings) -> Verdict:

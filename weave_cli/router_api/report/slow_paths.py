@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from weave_cli.base.fixes import Fix, advise
 from weave_cli.base.host_port import host_of
 from weave_cli.router_api.report.connections import find_fallback, find_peer, find_slowdown
 from weave_cli.router_api.report.mesh import FallbackCode, LocalConnection, NatPeer, Router
@@ -17,7 +18,7 @@ class NatEffect(NamedTuple):
 
     reason: str
     note: str
-    fix: str
+    fix: Fix
 
 
 def explain_relay(router: Router, name: str, label: str, relay: str) -> NatEffect | None:
@@ -34,14 +35,14 @@ def explain_relay(router: Router, name: str, label: str, relay: str) -> NatEffec
     effect = f"so {relay} relays their traffic"
     ports = f"TCP port {port} and UDP ports {port} and {port + 1}"
     if set(ours["Public"]).isdisjoint(theirs["Public"]):
-        fix = f"# for a direct path, forward {ports} to one of the two hosts"
+        fix = advise(f"for a direct path, forward {ports} to one of the two hosts")
         return NatEffect("behind another NAT", f"{hosts} are behind different NATs, {effect}", fix)
     if ours["Own"] and theirs["Own"]:
         obstacle = f"it does not respond at {' or '.join(theirs['Own'])}"
-        fix = f"# if they are on one network, open {ports} between them"
+        fix = advise(f"if they are on one network, open {ports} between them")
     else:
         obstacle = "discovery is off"
-        fix = "# for a direct path, run 'weave connect' with its private address"
+        fix = advise("for a direct path, run 'weave connect' with its private address")
     return NatEffect("behind the same NAT", f"{hosts} are behind the same NAT, but {obstacle}, {effect}", fix)
 
 
@@ -73,7 +74,7 @@ def explain_sleeve(router: Router, connection: LocalConnection) -> NatEffect | N
     return NatEffect(
         "through NAT",
         f"{label} is behind NAT ({host_of(source)}), so traffic through it uses sleeve, which is slower",
-        f"# vxlan needs UDP port {router['Port'] + 1} forwarded, but an encrypted mesh does not",
+        advise(f"vxlan needs UDP port {router['Port'] + 1} forwarded, but an encrypted mesh does not"),
     )
 
 

@@ -98,8 +98,8 @@ def test_vxlan_errors_have_a_fix(reason: str, fix: str) -> None:
     [
         (
             "connection refused",
-            "# run 'weave launch --resume' there, or here if none should run there:"
-            " weave forget 10.0.0.2:6783",
+            "# Run 'weave status' there, which says how to start it."
+            "  # Or this host can stop dialling it for good. For that, run: weave forget 10.0.0.2:6783",
         ),
         (
             "connection timed out",
