@@ -149,10 +149,12 @@ def test_the_fix_for_dns_covers_tcp_and_the_bridges_of_compose(host: Host) -> No
 def test_forwarding_is_a_warning_unless_dockers_own_containers_are_stopped_too(host: Host) -> None:
     def judge() -> Verdict:
         (finding,) = diagnose(host, "forward")
-        assert not finding.fix.commands
+        assert not str(finding.fix).partition("#")[0]
         return finding.verdict
 
     add_devices(host, "docker0", "docker_gwbridge")
+    for program in ("iptables-nft", "iptables-legacy"):  # as Docker 28 adds for each container
+        shell(host, f"{program} -t raw -A PREROUTING -d 172.18.0.2 ! -i docker_gwbridge -j DROP")
     drop_by_default(host, "forward")
     assert judge() is Verdict.NOTE
     shell(host, "nft add rule inet own forward iifname docker0 accept")

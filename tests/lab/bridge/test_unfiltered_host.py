@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.advice import decided
 from tests.lab.checks import ping, until, wait_for_ping
 from tests.lab.dns.probes import list_findings
 from tests.lab.firewalls import firewalls_on, run_nft
@@ -62,6 +63,8 @@ def test_translation_isolation_and_the_operators_rules(spare_host):
         assert finding["seen"].endswith(f"inet mine forward: ip saddr {client} ip daddr @databases drop")
         assert "modprobe" not in finding["mend"], "that would change the machine's kernel"
         host.run(finding["mend"])
+        assert ping(host, "client", server), "pasting a decision does nothing"
+        host.run(decided(finding["mend"]))
         assert not ping(host, "client", server)
         assert guests_connect(host)
         assert not list_findings(host, "firewall.unfiltered")

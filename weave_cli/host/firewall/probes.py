@@ -193,7 +193,8 @@ def probe_forwarding(inside: Path, outside: Path) -> PortProbe:
 
     Raises HostError if the firewall rules cannot be copied.
     """
-    rules = _read_rules((PREROUTING, FORWARD), ipv6=False)
+    # The copy has no NAT, so Docker's raw table would take the replies for direct access to a container.
+    rules = _read_rules((FORWARD,), ipv6=False)
 
     def run() -> PortProbe:
         with (
@@ -315,6 +316,8 @@ def _read_rules(hooks: Sequence[int], *, ipv6: bool) -> _Rules:
     skipped = 0
     inputs = []
     for backend, table in itertools.product((NFT, LEGACY), _IPTABLES_TABLES):
+        if table == "raw" and PREROUTING not in hooks:
+            continue
         program = for_ipv6(backend) if ipv6 else backend
         # Listing a table would create it.
         if (backend == LEGACY or (family, table) in tables) and (rules := list_rules(program, table)):
