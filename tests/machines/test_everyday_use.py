@@ -97,7 +97,7 @@ def apply_doctor_fixes(machine: Machine, peer: LabHost) -> None:
     blocked_names = {"firewall.dns"} if machine.row == WITHOUT_DOCKER_ZONE else set()
     assert set(fixes) == _EXPECTED_PROBLEMS[machine.row.firewall] | blocked_names
     for fix in fixes.values():
-        commands, _, remark = fill_in(fix, peer.ip).partition("  # ")
+        commands, _, remark = fill_in(fix, peer.ip).partition("  #")
         machine.run(commands)
         if "/etc/nftables.conf" in remark:
             kept = (" ".join(shlex.split(command)[1:]) for command in commands.split("; "))

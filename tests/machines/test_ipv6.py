@@ -6,7 +6,7 @@ from typing import Final
 
 import pytest
 
-from tests.advice import fill_in
+from tests.advice import accepted, fill_in
 from tests.lab.checks import assert_refused, until
 from tests.lab.hosts import Lab, LabHost
 from tests.machines.checks import find_problems, wait_for_ping
@@ -41,7 +41,7 @@ def test_doctor_opens_the_firewall_for_ipv6(lab: Lab, machine: Machine, peer: La
     assert set(fixes) == {"firewall.policy", *(["firewall.bridge"] * has_filter)}
     for fix in fixes.values():
         command = fill_in(fix, lab.switch.address6(peer.number))
-        machine.run(command.rpartition("runtime-only settings: ")[2])  # that choice is left to the operator
+        machine.run(accepted(command))
     peer.run("weave launch --ipv6 $HOST1_IPV6", timeout=300)
     check_connectivity(machine, peer, "-6")
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from tests.advice import decided
+from tests.advice import accepted, decided
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.compose import compose_plugin
 from tests.lab.doctor.advice_scene import NAMES, OUTSIDE, Scene, list_fixes, paste
@@ -216,8 +216,8 @@ def open_ufw(scene: Scene) -> None:
     install_firewalls(host)
     host.run(f"iptables -w -D INPUT -s {peer.ip} -p tcp --dport 6783 -j ACCEPT && ufw --force enable")
     (fix,) = list_fixes(host, "firewall.policy")
-    assert fix.startswith("ufw allow")
-    host.run(fix)
+    assert accepted(fix).startswith("ufw allow")
+    host.run(accepted(fix))
     assert_admits_peer(scene)
 
 
@@ -230,9 +230,9 @@ def open_firewalld(scene: Scene) -> None:
     host.set_bridge_filter(True)
     fixes = list_fixes(host, "firewall.policy", "firewall.bridge")
     (filter_fix,) = (fix for fix in fixes if "rpfilter" in fix)
-    assert "discard firewalld's runtime-only settings: " in filter_fix
+    assert "discards firewalld's runtime-only settings" in filter_fix
     assert "--add-rich-rule" in fixes[0] and any("--zone=trusted" in fix for fix in fixes), fixes
     for fix in fixes:
-        host.run(fix.partition(": ")[2] if fix == filter_fix else fix, timeout=LIMIT_S)
+        host.run(accepted(fix), timeout=LIMIT_S)
     assert_admits_peer(scene)
     assert not [row for row in diagnose(host) if "rpfilter" in row["mend"]]

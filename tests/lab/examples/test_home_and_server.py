@@ -49,3 +49,8 @@ def test_neither_host_gets_a_warning(lab: Lab, two_hosts: tuple[LabHost, LabHost
         server.run("ufw delete allow 6783/tcp")
         (warning,) = list_warnings(server)
         assert warning["mend"] == "ufw allow 6783/tcp"
+
+        home.run("ufw default deny outgoing")
+        (outgoing,) = (row for row in list_warnings(home) if row["code"] == "firewall.policy")
+        home.run(outgoing["mend"])
+        until(lambda: list_warnings(home) == [], 60, "ufw lets home connect again")
