@@ -35,7 +35,6 @@ from weave_cli.router_api.report.decisions import (
     advise_on_rejoin,
     advise_on_starting_over,
 )
-from weave_cli.router_api.report.decisions import SET_CLOCK as SET_CLOCK
 from weave_cli.router_api.report.lower_mtu import find_measured_mtu, guess_mtu, list_black_holes
 from weave_cli.router_api.report.mesh import FallbackCode, OverlayFallback, Router
 from weave_cli.router_api.report.reinstalled_hosts import advise_on_reinstallation
