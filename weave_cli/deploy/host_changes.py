@@ -1,8 +1,8 @@
 """Compares what the running daemons took from the host with the host as it is now. Changes nothing.
 
-A relaunch recreates each daemon that differs. Options are compared in host_state.py. Two facts are not
-compared: the host keeps its peer name if the machine ID changes, and the proxy keeps the addresses of its
-launch until `weave relaunch -H`.
+A relaunch recreates each daemon that differs. Options are compared in host_state.py. A new machine ID does
+not count, because the host keeps its peer name. Nor does a switch between Docker's socket and TCP: the proxy
+listens on the addresses of its launch until `weave relaunch -H`.
 """
 
 from __future__ import annotations
@@ -34,8 +34,8 @@ class HostChange(NamedTuple):
     """A difference that ends when the daemon is created again."""
 
     component: Component
+    #: Continues a sentence whose subject is the daemon.
     difference: str
-    """Continues a sentence whose subject is the daemon."""
 
     def __str__(self) -> str:
         return f"the {self.component} {self.difference}"

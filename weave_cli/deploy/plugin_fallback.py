@@ -3,7 +3,8 @@
 Docker looks for the socket `<driver>.sock` and for a spec file of the driver, and retries for 15 s if it
 finds neither. After a crash, it does so for each endpoint before it serves any request. A spec that names a
 missing certificate fails at once, and the error message shows that name (docs/internals/docker.md).
-The server runs in a synchronous command and has fixed responses, so it uses `http.server`, not aiohttp.
+
+The server uses `http.server` instead of aiohttp, because it runs in a synchronous command.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Reads the stored list of `--only-networks`, and refuses what it rules out, also while weave is stopped.
 
-If config.json is lost, the running daemons still enforce the list. But until `weave relaunch` writes the file
-again, `weave attach` and `weave expose` without `--network` are not refused.
+The list is in config.json. If that file is lost, the running daemons still enforce the list, but this module
+refuses nothing until `weave relaunch` has written the file again.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Finds and restores the files that a launch writes to the host, which a new installation lacks.
 
-The user's edits of the files for Docker or a network manager are not undone.
+A file for Docker or a network manager that the user has edited stays as it is.
 """
 
 from __future__ import annotations

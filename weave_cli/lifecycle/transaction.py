@@ -5,10 +5,9 @@ containers may soon depend on them, and the next launch or relaunch adds the res
 
 A change that replaces daemons goes from SWITCHING to COMMITTED, once all new daemons are ready:
 
-    SWITCHING   The old configuration is stored, and the old containers have their names. Recovery undoes it.
+    SWITCHING   The old configuration is stored, and the old containers have their names. The new ones have
+                names such as `weave-staged`. Recovery undoes it.
     COMMITTED   The new configuration is stored. Recovery finishes it.
-
-Until the commit, the new containers have names such as `weave-staged`.
 
 Each command recovers before it plans, so the planner never has to deal with half a change.
 """
@@ -38,23 +37,23 @@ class Goal:
 
     config: HostConfig
     as_services: bool
+    #: Daemons that must run with the configuration and this build.
     run: frozenset[Component] = frozenset()
-    """Daemons that must run with the configuration and this build."""
+    #: Daemons in `run` to restart even if they are up to date.
     recreate: frozenset[Component] = frozenset()
-    """Daemons in `run` to restart even if they are up to date."""
+    #: Services to install, but not to start.
     idle: frozenset[Component] = frozenset()
-    """Services to install, but not to start."""
     remove: frozenset[Component] = frozenset()
+    #: Daemons that a launch asks for, but leaves unchanged because they are running.
     kept: frozenset[Component] = frozenset()
-    """Daemons that a launch asks for, but leaves unchanged because they are running."""
     installs_managed: bool = False
     enables_managed: bool = False
+    #: Whether the router prefers its most recent peers to those in the configuration.
     resumes: bool = True
-    """Whether the router prefers its most recent peers to those in the configuration."""
+    #: Whether it leaves running daemons alone, and so needs no recovery job.
     is_launch: bool = False
-    """Whether it leaves running daemons alone, and so needs no recovery job."""
+    #: Whether all daemons get this build, so that the images of other builds can be removed.
     upgrades: bool = False
-    """Whether all daemons get this build, so that the images of other builds can be removed."""
 
     def is_service(self, component: Component) -> bool:
         return self.as_services and component in UNITS
@@ -64,12 +63,12 @@ class Goal:
 class Snapshot:
     """What a rollback restores."""
 
+    #: What the daemons ran with. It differs from the stored configuration if that was edited.
     config: HostConfig
-    """What the daemons ran with. It differs from the stored configuration if that was edited."""
     router_name: str
     running: frozenset[Section]
+    #: The restart policy of each.
     containers: Mapping[Component, Values]
-    """The restart policy of each."""
     services: frozenset[Component]
     units: Mapping[str, str]
     service_password: bytes | None = field(repr=False)

@@ -2,8 +2,6 @@
 
 A spoke (an ordinary container) communicates only with hubs. The role is part of the MAC address, so the
 filters of one container need to know nothing about the others.
-
-A physical device whose MAC address starts with SPOKE_MAC_PREFIX would count as a spoke.
 """
 
 from __future__ import annotations
@@ -15,15 +13,16 @@ from typing import Final
 HUB_OPTION: Final = "works.weave.hub"
 
 #: The first byte of a spoke's MAC address. It lacks the "locally administered" bit, which all other addresses
-#: that weave or Docker generate have, so neither a hub nor a host gets it by chance.
+#: that weave or Docker generate have, so neither a hub nor a host gets it by chance. A physical device can,
+#: and then counts as a spoke.
 SPOKE_MAC_PREFIX: Final = 0xEC
 
 
 class Role(StrEnum):
     """A container's role on one network. The values are part of the API and of the protocol."""
 
+    #: The network does not isolate its containers.
     NONE = ""
-    """The network does not isolate its containers."""
     HUB = "hub"
     SPOKE = "spoke"
 

@@ -4,7 +4,7 @@ Docker writes the line after Join, then calls EndpointOperInfo, and only then st
 Meanwhile it holds the container's lock and cannot be asked for the file, so the file is found by its content.
 See docs/internals/docker.md.
 
-No form of the IPAM reply avoids that: Go's `net.ParseCIDR` returns 16 bytes, which Docker does not shorten.
+The IPAM driver cannot prevent the prefix: Docker parses every form of an IPv4 address into 16 bytes.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
 `docker compose down` removes a project's network, and the next `up` adopts any network of that name. A shared
 network that took the name in between would let other hosts reach the project's containers.
 
-The time in a definition decides nothing, because another host chooses it.
+It does not matter which network is older, because another host chooses the time in a shared definition.
 """
 
 from __future__ import annotations
@@ -33,8 +33,8 @@ class NameClashes:
         self._local: set[str] = set(self._saved["local"])
         self._clashes: set[str] = set(self._saved["clashes"])
         # 0.9.0 saved neither of these, so each of its local networks may have been a project's.
+        #: The local networks that belong to no Compose project.
         self._standalone: set[str] = set(self._saved.get("standalone", ()))
-        """The local networks that belong to no Compose project."""
         self._router_instance: str = self._saved.get("router", "")
 
     def __contains__(self, name: str) -> bool:

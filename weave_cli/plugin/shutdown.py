@@ -6,8 +6,9 @@ endpoints and addresses would be left behind. Docker's API is already closed by 
 
 A `docker stop` of all containers has the same effect, but the API still responds and reports each signal.
 
-With Docker's usual stop timeout of 15 s, hundreds of containers are not all stopped, and some do not start
-again (`task ... already exists`). The cost is that stopping only the plugin takes a second longer.
+The plugin's container has a long stop timeout for this. Docker's usual 15 s are too short for hundreds of
+containers, and some would then fail to start again with `task ... already exists`. Stopping only the plugin
+takes a second longer, because it first waits for the signals of other containers.
 """
 
 from __future__ import annotations

@@ -2,9 +2,10 @@
 
 Nothing is reserved: the router merely allocates released addresses last.
 
-A container that is stopped and renamed, as by Portainer or Compose 1.29, gives up its name too. If it is
-still connected, it keeps its address if it runs, or if the plugin restarts, before its replacement starts.
-The replacement then gets a new address, and keeps that. A fixed address is never inherited.
+An address also passes on if its container is stopped and renamed, as Portainer and Compose 1.29 do before
+they start the replacement. But a renamed container that is still connected keeps the address if, before the
+replacement's first start, that container runs or the plugin restarts. The replacement then gets a new address
+for good. An address from `--ip` is never passed on.
 """
 
 from __future__ import annotations

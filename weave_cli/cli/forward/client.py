@@ -1,7 +1,4 @@
-"""The local end of `weave forward`: listens on loopback and passes connections to the relay.
-
-If no replica accepts a connection, the command resets it, prints the reason, and keeps running.
-"""
+"""The local end of `weave forward`: listens on loopback and passes connections to the relay."""
 
 from __future__ import annotations
 

@@ -3,9 +3,6 @@
 Docker connects it like any other container, so the host gets no address there, and the network's bridge is
 created if necessary. It only waits until its stdin, which the relay holds, ends or falls silent. Docker then
 removes it.
-
-On a bridge network without an `--ip-range`, Docker may give it the `--ip` of a stopped container, which then
-cannot start until the command ends.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """Reaches a target on a macvlan or ipvlan network without an address on it.
 
 Docker does not know which addresses of a LAN are in use. It would give the endpoint container the first one,
-which often belongs to the LAN's router or to this host. So a target container sees the connections come from
-its own address, and other machines on the LAN are reached from the Docker host.
+which often belongs to the LAN's router or to this host. So the relay connects from inside the target
+container, which sees its own address as the source. If the target is another machine on the LAN, the relay
+connects from the Docker host.
 """
 
 from __future__ import annotations

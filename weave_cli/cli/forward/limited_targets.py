@@ -1,7 +1,7 @@
 """Finds the target of `weave forward` on a host with `--only-networks`. No I/O.
 
 Other hosts choose their containers' names, IDs and addresses, and at first a listed network's subnet. None of
-that may lead a connection away from a container of this host. So wildcard names do not apply.
+that may lead a connection away from a container of this host. Wildcard names in weaveDNS are not looked up.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Carries many TCP connections over one byte stream. `weave forward` and its relay each run one end.
 
-Each connection has a window, so a slow reader holds up only its own sender. Half-closes are passed on.
-The loop is single-threaded and does not use asyncio, which cannot adopt an established TLS connection to
-Docker.
+Each connection has a window, so a slow reader holds up only its own sender. The loop is single-threaded and
+does not use asyncio, which cannot adopt an established TLS connection to Docker.
 """
 
 from __future__ import annotations
@@ -53,10 +52,10 @@ class TunnelLink(Protocol):
 @dataclass(slots=True)
 class _Connection:
     number: int
+    #: The connection's socket; None while the relay is connecting.
     sock: socket.socket | None = None
-    """The connection's socket; None while the relay is connecting."""
+    #: Data received from the tunnel and not yet written to the socket.
     pending: bytearray = field(default_factory=bytearray)
-    """Data received from the tunnel and not yet written to the socket."""
     credit: int = WINDOW
     uncredited: int = 0
     has_sent_eof: bool = False

@@ -1,8 +1,6 @@
 """Reads the documents that shell completion needs from Docker and the router.
 
 It uses http.client, because importing requests or the Docker SDK would double the time of each completion.
-
-The SDK costs a process 0.2 s, most of it for requests.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Parse the dependencies of ELF files, and strip their debug data. No I/O.
 
-Supports the 32-bit and 64-bit formats of the System V ABI, in both byte orders. With this module, the
-image's build needs neither `ldd` nor `strip`, and takes half the CPU time.
+Supports the 32-bit and 64-bit formats of the System V ABI, in both byte orders. This module replaces `ldd`
+and `strip`, with which building the image takes twice the CPU time.
 """
 
 from __future__ import annotations
@@ -28,14 +28,14 @@ _RUNPATH = 29
 class Elf:
     """The dynamic linking information of a file."""
 
+    #: Class (1: 32-bit, 2: 64-bit) and machine. Only files of the same kind can be linked together.
     kind: tuple[int, int]
-    """Class (1: 32-bit, 2: 64-bit) and machine. Only files of the same kind can be linked together."""
+    #: The dynamic loader that a program requests.
     interpreter: str | None
-    """The dynamic loader that a program requests."""
+    #: Names of the required shared objects, usually without a directory.
     needed: tuple[str, ...]
-    """Names of the required shared objects, usually without a directory."""
+    #: Directories to search first. `$ORIGIN` is the file's own directory.
     search_path: tuple[str, ...]
-    """Directories to search first. `$ORIGIN` is the file's own directory."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,9 +5,9 @@ whose MTU differs from the bridge's, usually 1500. A bridge silently drops packe
 egress port. So the uplinks must accept such packets; the VXLAN device or the forwarder then reports the path
 MTU to the sender.
 
-The uplinks' MTU is raised no further than necessary. With br_netfilter, the kernel reassembles fragments
-before the bridge and fragments them again at the port's MTU; a host without it would drop what arrives whole.
-For the same reason, the proxy still lowers the MTU of containers from `dockerd --bridge=weave`.
+The uplinks' MTU is raised no further than necessary, because br_netfilter reassembles fragments and splits
+them again only at that MTU. A host without br_netfilter would drop the larger packets that result. For the
+same reason, the proxy lowers the MTU of containers from `dockerd --bridge=weave`.
 """
 
 from __future__ import annotations

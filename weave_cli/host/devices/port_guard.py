@@ -4,12 +4,12 @@ A bridge delivers frames for link-local MAC addresses (01:80:c2:00:00:0x) to the
 which bypasses the bridge's firewall rules and sysctls. With `group_fwd_mask` set on the port, it treats them
 as ordinary multicast. The mask also marks a port as guarded. See docs/internals/data-path.md.
 
-Link-local frames are dropped as they leave the bridge, so they do not reach hosts without such guards. A
-VXLAN device has forwarding entries for that, because a filter would add 2 % to every round trip. On veth
-ports, the filter also drops router advertisements, because Docker's move of the interface resets `accept_ra`.
+Other hosts may lack this guard, so a `tc` filter drops link-local frames as they leave the bridge. VXLAN
+devices use forwarding entries instead, because a filter would add 2 % to every round trip. On veth ports, the
+filter also drops router advertisements: `accept_ra` is reset when Docker moves the interface.
 
-On docker_gwbridge, Docker separates containers by iptables, which sees neither VLAN-tagged frames nor, on
-20.10, IPv6. So the ports of our containers there are isolated ports.
+Our containers' ports on docker_gwbridge get the flag `isolated`. Docker separates them only with iptables,
+which sees no VLAN-tagged frames, and on Docker 20.10 no IPv6.
 """
 
 from __future__ import annotations

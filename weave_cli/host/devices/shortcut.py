@@ -12,9 +12,8 @@ The filters of a port form a tree, so that a frame is compared with a few of the
 They come after the operator's filters, and the egress filters of the other port still apply. They are encoded
 here, because pyroute2's u32 filters have no hash tables.
 
-A port holds at most 4,096 flows. A filter matches the port, the source and the destination, so a frame with a
-forged or moved source reaches the bridge, which learns it. ARP, broadcasts and multicast also pass the
-bridge.
+The buckets of a port hold at most 4,096 flows. All other frames cross the bridge as usual: ARP, broadcasts,
+multicast, and frames whose source address is new on that port, so that the bridge learns it.
 """
 
 from __future__ import annotations

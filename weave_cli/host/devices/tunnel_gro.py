@@ -3,11 +3,11 @@
 WireGuard often delivers one packet at a time, and the kernel ends merging after each delivery. With a flush
 timeout, it waits for the next segment instead. The end of a message has the flag PSH, and does not wait.
 
-A segment without PSH waits for the timer, or for the next clock tick while its peer keeps sending. Under
-emulation, Linux 5.10 would gain 35 %, and 6.1 loses up to a fifth; other older kernels were not measured.
+Any other segment waits for the timeout, or for the next clock tick while its peer keeps sending.
 
-The setting is in /sys. A refused mount would keep the router from starting, so an encrypted launch first
-tries it in another container. It does so on every kernel, because the host may boot a newer one.
+The router's container needs a mount from /sys for this setting, and would not start if Docker refused that.
+So an encrypted launch first tries the mount in another container. It does so even on an older kernel, because
+the host may boot a newer one later.
 """
 
 from __future__ import annotations
@@ -23,7 +23,8 @@ from weave_cli.base.names import TUNNEL_DEVICE, VIRTUAL_DEVICES, VIRTUAL_DEVICES
 log = logging.getLogger(__name__)
 
 _FLUSH_TIMEOUT_NS: Final = 20_000
-#: Linux 6.1 merges well by itself, and a timeout can make it switch threads far more often.
+#: Linux 6.1 merges well by itself, and a timeout can make it switch threads far more often. Under
+#: emulation, 6.1 lost up to 20 % and 5.10 gained 35 %; no other kernel before 6.12 was measured.
 _OLDEST_KERNEL: Final = (6, 12)
 
 

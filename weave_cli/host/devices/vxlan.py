@@ -7,9 +7,8 @@
 
 With a password and no trusted subnets, it sends only from the tunnel's address (`local`). Without a tunnel,
 it sends from the `--host` address, because peers learn the source and reply to it. A device sends to one
-address family, so hosts that are reached over IPv6 need a second one, with `local ::`.
-
-The addresses inside the tunnel are IPv4, so with a password only trusted IPv6 subnets need the second device.
+address family, so hosts that are reached over IPv6 need a second one, with `local ::`. The tunnel carries
+IPv4, so with a password that applies only to hosts in trusted subnets.
 """
 
 from __future__ import annotations

@@ -2,8 +2,6 @@
 
 The modules that set the devices up describe the filters. The router restores them from this list, and doctor
 checks it. It leaves out the filter for router advertisements on containers' ports: operators may remove that.
-
-A port's role is read from the aliases of the port and its bridge, so it needs no stored state and no plugin.
 """
 
 from __future__ import annotations
@@ -33,16 +31,16 @@ class Purpose(Enum):
     ONLY_NETWORKS = "--only-networks"
     ISOLATE_CONTAINERS = "--isolate-containers"
     EXPOSURE = "weave expose"
+    #: Unlike the other filters, these are optional: weave also runs on kernels without `tc` filters.
     LINK_LOCAL = "link-local frames"
-    """Unlike the other filters, these are optional: weave also runs on kernels without `tc` filters."""
 
 
 class FilterInputs(NamedTuple):
     """What the devices do not tell. To find missing filters, the names in `limit` are enough."""
 
     limit: NetworkLimit
+    #: Whether `limit` has the definitions that the router has accepted.
     knows_subnets: bool
-    """Whether `limit` has the definitions that the router has accepted."""
     tunnel: Filters | None = None
     exposures: Collection[ExposureLink] = ()
 
@@ -50,10 +48,10 @@ class FilterInputs(NamedTuple):
 class DeviceFilters(NamedTuple):
     device: Link
     purpose: Purpose
+    #: The rules are None if they are unknown.
     filters: Mapping[Slot, Rules | None]
-    """The rules are None if they are unknown."""
+    #: The kind of another program's qdisc that cannot hold the filters.
     foreign_qdisc: str = ""
-    """The kind of another program's qdisc that cannot hold the filters."""
 
 
 def list_missing_filters(inputs: FilterInputs, indices: Container[int] | None = None) -> list[DeviceFilters]:
@@ -84,7 +82,7 @@ def _find_missing(wanted: DeviceFilters, qdisc: str | None) -> Iterator[DeviceFi
 
 
 def list_wanted_filters(links: Sequence[Link], inputs: FilterInputs) -> Iterator[DeviceFilters]:
-    """Yield the filters that these devices must have. No I/O."""
+    """Yield the filters that these devices must have, judging by their names and aliases. No I/O."""
     by_name = {link.name: link for link in links}
     if inputs.limit.names and (tunnel := by_name.get(TUNNEL_DEVICE)):
         yield DeviceFilters(tunnel, Purpose.ONLY_NETWORKS, inputs.tunnel or {INBOUND: None})

@@ -1,9 +1,8 @@
 """The netlink requests that connect and disconnect a container, encoded without pyroute2.
 
 Plugin and proxy usually need no others, which saves each of them the 9 MB that importing pyroute2 takes.
-Use pyroute2 for any other change. All functions raise OSError.
-
-With pyroute2, the daemons would take 152 MB (the budget is 140), and an endpoint 9 ms of CPU time, not 2.
+Connecting a container also takes 2 ms of CPU time instead of 9. Use pyroute2 for any other change. All
+functions raise OSError.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Fast queries for the addresses, MTU and state of interfaces in the current namespace.
 
-This module and host/system/tcp_owner.py make single calls, in processes that do not load pyroute2.
+They use `ioctl`, so that a process need not load pyroute2 for a single query.
 """
 
 from __future__ import annotations

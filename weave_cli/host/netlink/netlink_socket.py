@@ -11,9 +11,8 @@ linux/netlink.h, rtnetlink.h, if_addr.h and neighbour.h, in native byte order:
     rtmsg         family, prefix length, source length, TOS, table, protocol, scope, type: u8; flags u32
     attributes    length u16, type u16, value, padding to 4 bytes; some contain attributes
 
-A pyroute2 socket is unusable after an overflow, so events use this module, and nftables shares its decoder.
-So do thousands of requests, for forwarding entries, routes and tracked connections: each takes 0.06 ms of CPU
-time instead of 0.7 to 2 ms.
+Events are read here because a pyroute2 socket is unusable after an overflow. Requests that come in thousands
+(forwarding entries, routes, tracked connections) take 0.06 ms of CPU time here, and 0.7 to 2 ms in pyroute2.
 """
 
 from __future__ import annotations

@@ -6,8 +6,6 @@ router. Without a plugin, the router sees changes at its next start. The name se
 replaced in Docker are published in the same way, but not daemon.json, which may contain passwords.
 
 Outside containers there is no HOST_FILES, and the files are read directly.
-
-If /etc/hosts is a link to another directory, as on NixOS, the router misses edits of it.
 """
 
 from __future__ import annotations

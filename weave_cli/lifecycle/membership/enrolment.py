@@ -3,8 +3,9 @@
 The secret reaches the router in the same way as a password. A member has a second copy in network.json, from
 which a lost configuration is recovered, and which keeps it encrypted after a downgrade to 0.3.0.
 
-For a member, `--join` only starts the stopped daemons, and tries the token's addresses if the host is not
-connected. A stopped member that was launched with a password needs an unexpired token, or `--resume`.
+A member does not join again: `--join` only starts its stopped daemons, and tries the token's addresses if the
+host is not connected. A stopped host that was launched with a password instead of a token needs an unexpired
+token; `--resume` starts it without one.
 """
 
 from __future__ import annotations

@@ -115,9 +115,9 @@ class StartGuesser:
     async def find_last_address(self, pool: Pool, name: str = "") -> ContainerAddress | None:
         """The last address in the pool of the container that is being started; None if that is uncertain.
 
-        After a boot, a backup and its replacement may both start by themselves. The address then stays with
-        the one that used it last. With Docker 29 and systemd services, the other one gets a new address
-        even if it starts alone.
+        A container that was kept as a backup may share its last address with its replacement. While Docker
+        itself is starting, it may start both, so only the one that used the address last gets it. With Docker
+        29 and systemd services, the other gets a new address even if it starts alone.
 
         name: of the container, if Docker sent it. Raises UsageError to defer the start: the plugin then
         starts the container itself.

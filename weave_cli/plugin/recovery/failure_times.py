@@ -5,9 +5,9 @@ the time of that file shows it, unless something else saved it later: Docker's o
 container. Docker's past events rule both out, or its start time and a fingerprint (see fingerprints.py).
 Without such evidence the container stays down.
 
-Docker keeps only 256 events, so after a crash of the plugin that evidence may be gone. `docker stop` does not
-count as a change, because Docker does not record it for a container that is down. `docker update` with an
-unchanged value leaves only an event, so it is missed if that event is gone.
+Docker keeps only its last 256 events, so the evidence may be gone after a crash of the plugin. A `docker
+update` that changes no value leaves only an event, and is missed once that is gone. A `docker stop` is always
+missed, because Docker does not record it for a container that is down.
 """
 
 from __future__ import annotations

@@ -5,12 +5,11 @@ They are ordinary gratuitous ARP and neighbour advertisements, so the other host
 Several hosts may expose the same address, each as the gateway of its own containers. An announcement would
 take over the other hosts' containers, so an address of the bridge is announced only if no host answers a
 probe for it. The addresses of `weave expose --network` need no probe, because the allocator chooses them.
-`weave expose` itself still attracts the containers that already use the address. With IPv6, a container uses
-whichever host responds last.
+Running `weave expose` still attracts the containers that already use the address. For a shared IPv6 address,
+a container uses whichever host responds last.
 
-A host behind a relay is not monitored. After an outage of 10 to 60 s between the two, that host has to wait
-for the next repetition, up to 32 s later. Containers that were started before 0.9.0 get no repetitions until
-they restart.
+An outage of 10 to 60 s goes unnoticed if the other host is reached through a relay. That host then waits up
+to 32 s for the next repetition. Containers that have run since before 0.9.0 get no repetitions.
 """
 
 from __future__ import annotations

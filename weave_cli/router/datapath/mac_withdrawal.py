@@ -1,10 +1,10 @@
 """Announces MAC addresses that leave this host, and applies the announcements of other hosts.
 
-The kernel reports when a container's interface goes down, regardless of how the container stopped.
+The kernel reports when a container's interface goes down, regardless of how the container stopped. Without an
+announcement, other hosts would keep its forwarding entry for five minutes, or ten with sleeve.
 
-Other hosts would otherwise keep the container's entry for five minutes, or ten with sleeve. Connection
-tracking entries stay: without NAT they are right wherever the container runs, and removing them would break
-translated connections that survive `docker network disconnect` and `connect`.
+Connection tracking entries are not removed. Those without NAT are right wherever the container runs, and
+those with NAT belong to connections that may survive `docker network disconnect` and `connect`.
 """
 
 from __future__ import annotations

@@ -1,9 +1,10 @@
 """Collects the listings of all hosts for one network. No I/O; `now` is monotonic.
 
-A host that has failed counts as silent after about 2 s, or after 30 s if it was not a neighbour. A failed
-link has the same effect until a third host relays. A host that shuts down with `live-restore` or without a
-plugin may report no stop signals. Its listing is dropped when it stops responding, or 30 s after its router
-has stopped.
+A host's listing is set aside when the host falls silent: about 2 s after a neighbour has failed, or 30 s
+after any other host has. A failed link has the same effect until a third host relays.
+
+A host may shut down without reporting that its containers stop, if it has `live-restore` or no plugin. So
+once its router has stopped, its listing is dropped as soon as the host falls silent, or else after 30 s.
 """
 
 from __future__ import annotations
@@ -41,12 +42,12 @@ class Subscription:
         self.topic = topic
         self.expected = frozenset(expected)
         self.listings: dict[PeerName, Listing] = {}
+        #: The last listings of hosts that have stopped responding, whose link may only have stalled.
         self.held: dict[PeerName, Listing] = {}
-        """The last listings of hosts that have stopped responding, whose link may only have stalled."""
+        #: Whether the listings may be served. Once true, it stays so.
         self.is_ready = False
-        """Whether the listings may be served. Once true, it stays so."""
+        #: The hosts that had containers when their router left the mesh, and are not known to be down.
         self.stopped: set[PeerName] = set()
-        """The hosts that had containers when their router left the mesh, and are not known to be down."""
         self._started_at = now
         self._confirmed_at: dict[PeerName, float] = {}
         self._schedules: dict[PeerName, _Schedule] = {}

@@ -1,8 +1,8 @@
 """Keeps this host's interfaces, firewall rules and DNS listeners in line with its stored exposures.
 
-A route that conflicts with the subnet makes a new exposure fail. An existing one is only reported as failed,
-and after a reboot it is not restored until the route is gone. An address of the host in a wider subnet
-prevents only a new exposure.
+A new exposure is refused if a route conflicts with its subnet, or if the host has an address in a wider
+subnet. An existing exposure is affected only by such a route: it stays in place but is reported as failed,
+and after a reboot it is not restored until the route is gone.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""HTTP routes of the address allocator.
-
-Unlike in Weave Net, `check-alive` does not make the router ask Docker about the container.
-"""
+"""HTTP routes of the address allocator."""
 
 from __future__ import annotations
 
@@ -44,11 +41,11 @@ class AddressRoutes:
         return text_response(str(self._addresses.default_subnet))
 
     async def tracker(self, _request: web.Request) -> web.Response:
-        """Exists only for Weave Net's script."""
+        """Respond with an empty line. Only Weave Net's script asks for the tracker."""
         return text_response("\n")
 
     async def unreachable_owners(self, request: web.Request) -> web.Response:
-        """Empty while this host has a free address in the subnet. For a /32, only its owner counts."""
+        """List the unreachable hosts that a request for an address in the subnet would need."""
         text = request.query.get("subnet")
         subnet = parse_cidr(text) if text else self._addresses.default_subnet
         return json_response(self._addresses.list_unreachable_owners(subnet))

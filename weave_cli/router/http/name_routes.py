@@ -105,10 +105,7 @@ class NameRoutes:
         return web.Response(status=204)
 
     async def containers(self, request: web.Request) -> web.Response:
-        """List this host's records. That of a sidecar (`--net=container:NAME`) has no endpoints.
-
-        The report has those of all hosts in `DNS.Containers`, each with its host in `Origin`.
-        """
+        """List the records of this host's containers. Sidecars (`--net=container:NAME`) have no endpoints."""
         with_former = read_flag(await read_form(request), "former")
         records = (*self._names.list_containers(with_former=with_former), *self._discovery.list_sidecars())
         return text_response(json.dumps([*map(format_record, records)]) + "\n")
@@ -131,11 +128,7 @@ class NameRoutes:
         return web.Response(status=204)
 
     async def put_services(self, request: web.Request) -> web.Response:
-        """Replace this host's Compose services.
-
-        The report has those of all hosts in `DNS.Services`, and in `DNS.HiddenContainers` the containers that
-        a removed service hides from clients on this host.
-        """
+        """Replace this host's Compose services."""
         services = parse_services(_read_json(await read_form(request), "services"))
         if self._limit.names:  # stopped containers may still be on other networks
             listed = {f"key:{key}" for key in list_keys(self._limit.names)}

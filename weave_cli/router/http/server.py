@@ -92,7 +92,6 @@ def make_application(
         application.add_routes(DiscoveryRoutes(router.discovery, policy).routes())
 
     async def add_instance_header(_request: web.Request, response: web.StreamResponse) -> None:
-        """Only the full API has this header, not the addresses for status and metrics."""
         response.headers[INSTANCE_HEADER] = router.instance
 
     application.on_response_prepare.append(add_instance_header)
@@ -183,8 +182,8 @@ class ApiServer:
         )
         self._runner: web.AppRunner | None = None
         self._listener: asyncio.Server | None = None
+        #: Recreates the socket file if it is deleted.
         self._keeper: asyncio.Task[None] | None = None
-        """Recreates the socket file if it is deleted."""
         self._connections = ConnectionLimit()
 
     @property

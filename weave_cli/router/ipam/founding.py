@@ -4,8 +4,8 @@ Hosts without a ring announce themselves, and start the election as soon as none
 from elsewhere. Until then each remembers the voters that it has met, which count towards its quorum. See
 docs/protocol/addresses.md#founding.
 
-Hosts wait while any of them has an unreachable target, because that host may have a ring already. A host that
-has joined with a token never divides the range on its own.
+A ring is expected from elsewhere while any of the hosts has a target that it cannot reach. A host that has
+joined with a token counts its inviter as a voter, so it never divides the range alone.
 """
 
 from __future__ import annotations

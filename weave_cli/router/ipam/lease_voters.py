@@ -1,7 +1,7 @@
 """Chooses the voters of this host's lease (docs/protocol/leases.md#voters). No I/O.
 
-The register names its own voters, because hosts that join one side of a partition must not make it a
-majority. Permanent hosts vote, because autoscaling may destroy most of the others at once.
+Each lease names its own voters. If all hosts voted, those that join one side of a partition could make that
+side a majority.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ class VoterChoice:
     us: PeerName
     table: LeaseTable
     is_reachable: Callable[[PeerName], bool]
+    #: The permanent hosts that have offered to vote. Go routers never do.
     offers: set[PeerName] = field(default_factory=set)
-    """The permanent hosts that have offered to vote. Go routers never do."""
 
     def plan(self, lease: Lease, *, is_known_chosen: bool, expects_offers: bool) -> Lease:
         """An empty lease with the voters that follow those of `lease`.

@@ -15,11 +15,9 @@ What a host does when it sees another ring depends on its state:
 Invariant: a ring is replaced only by one that ranks higher, by level and then by seeds. Two meshes therefore
 never swap their rings, which would leave both without owners.
 
-See docs/protocol/merging.md.
-
-`weave connect` waits for the merge, because a container that starts before the vote would prevent it. Hosts
-that have adopted a ring own nothing until they have fetched their reserves. If the other mesh disappears
-before that, they need `weave rmpeer`.
+A container that starts before the vote would prevent the merge, so `weave connect` waits for it. Hosts that
+have adopted a ring own no addresses until they have fetched their reserves. If the other mesh disappears
+before then, they need `weave rmpeer`. See docs/protocol/merging.md.
 """
 
 from __future__ import annotations

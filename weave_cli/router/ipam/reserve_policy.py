@@ -1,7 +1,4 @@
-"""How large a host's reserve in a subnet is, and where in the subnet it is taken from. No I/O.
-
-In the default range, the first reserves are just below 10.44.112.0.
-"""
+"""How large a host's reserve in a subnet is, and where in the subnet it is taken from. No I/O."""
 
 from __future__ import annotations
 

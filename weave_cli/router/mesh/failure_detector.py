@@ -1,6 +1,6 @@
 """The limits after which a neighbour's TCP connection counts as silent, and its router as gone.
 
-Keepalive probes cost two small packets per second on each idle connection.
+Silence is detected with TCP keepalive probes, which cost an idle connection up to two packets per second.
 """
 
 from __future__ import annotations

@@ -1,9 +1,8 @@
 """Two hosts with the same peer name, after a disk was cloned (docs/protocol/mesh.md#name-conflicts).
 
-The host that has had the name at its address for longer is the original and keeps it. The copy stays out of
-the mesh. The conflict is gossiped, so that every host can report it.
-
-Machine ID and system UUID do not tell original and copy apart, and the copy may have connected first.
+The host that has had the name at its address for longer is the original and keeps it. Nothing else tells them
+apart: not the machine ID, the system UUID, or which of them connected first. The copy stays out of the mesh.
+The conflict is gossiped, so that every host can report it.
 """
 
 from __future__ import annotations

@@ -16,11 +16,9 @@ An unreachable host without a connection stays unreachable until a peer relays f
 Invariant: silence alone closes no connection here, and a busy router is never unreachable, because its kernel
 replies to the probes.
 
-docs/internals/reachability.md gives the reasons.
-
-A sudden rise of the delay by more than 0.8 s can cause one short false alarm. Noticing an overdue reply takes
-up to 2.5 wake-ups per second, a fifth of an idle router's CPU time with 17 neighbours. Any echo reply
-restarts the witnesses' proof. Without a witness that responds, the connection times out after a minute.
+An echo reply voids what witnesses have reported so far. If no witness responds, the connection stays until
+TCP times out after a minute. A round trip that suddenly grows by more than 0.8 s can make a host unreachable
+for a moment. docs/internals/reachability.md gives the reasons for this design.
 """
 
 from __future__ import annotations
@@ -60,26 +58,26 @@ class Sample(NamedTuple):
     """The state of the connection to a neighbour."""
 
     name: PeerName
+    #: The age of its last TCP packet.
     silence_s: float
-    """The age of its last TCP packet."""
     unanswered: int
+    #: The minimum, which excludes queues.
     round_trip_s: float
-    """The minimum, which excludes queues."""
+    #: The age of its last UDP echo reply; None if it cannot send any.
     echo_age_s: float | None
-    """The age of its last UDP echo reply; None if it cannot send any."""
+    #: TCP at either end waits a long time before its next retransmission.
     is_delayed: bool = False
-    """TCP at either end waits a long time before its next retransmission."""
 
 
 class Actions(NamedTuple):
     """What to do after a check."""
 
+    #: Send an echo request to these neighbours.
     echo: list[PeerName]
-    """Send an echo request to these neighbours."""
+    #: Close the connections to these neighbours, so that other peers relay.
     bypass: list[PeerName]
-    """Close the connections to these neighbours, so that other peers relay."""
+    #: Check again after this time; None if there is nothing to watch.
     delay_s: float | None
-    """Check again after this time; None if there is nothing to watch."""
 
 
 class _Proof(NamedTuple):
@@ -98,10 +96,10 @@ class Reachability:
         self._read = read
         self._rng = rng
         self.witnesses = Witnesses(self._select_heard, self._on_heard)
+        #: The neighbours whose TCP connection is silent, even if echoes arrive.
         self.stalled: set[PeerName] = set()
-        """The neighbours whose TCP connection is silent, even if echoes arrive."""
+        #: The neighbours whose connection is delayed, according to the last check.
         self.delayed: set[PeerName] = set()
-        """The neighbours whose connection is delayed, according to the last check."""
         self._unreachable_at: dict[PeerName, float] = {}
         self._due: dict[PeerName, float] = {}
         #: When each neighbour was last late; the next one to get an echo request comes first.
@@ -201,7 +199,8 @@ def _choose_delay_s(due_in_s: float) -> float:
     """Return the time until the next check, which is at most a tick after it is due.
 
     Among many neighbours, one is always due soon, and waking up costs more than reading them all. So checks
-    are two ticks apart where that limit allows it.
+    are two ticks apart where that limit allows it. Even so, they take a fifth of an idle router's CPU time
+    with 17 neighbours.
     """
     if due_in_s < TICK_S:
         return max(due_in_s, 0) + TICK_S

@@ -3,9 +3,7 @@
 Go routers send their own changes, and relay those of others, to a few random neighbours, so in a full mesh
 every peer receives each change several times. Our routers send their own changes to all neighbours and
 announce this in a feature. Their descriptions are therefore relayed and repeated only to peers that are not
-their neighbours.
-
-Among twenty routers, sending to all neighbours saves five of six messages while the mesh forms.
+their neighbours. While a mesh of twenty routers forms, that saves five of six messages.
 """
 
 from __future__ import annotations

@@ -3,12 +3,9 @@
 The latest definition wins the gossip, but its author may not have known that the network was in use. So a
 host holds its previous definition until it has chosen one of the outcomes below.
 
-A removal is undone if a host uses the network. A redefinition is undone if only the old definition is in use,
-and the new one adds no restriction.
-
-Of two networks that were created independently, the one with running containers on more hosts wins, then the
-one with stopped containers on more hosts. In a tie, the newer one wins if both are unused or if it adds a
-restriction. A removal does not affect a network that the removing host has never heard of.
+A removal is undone if a host uses the network, or if the removing host had never heard of it. A redefinition
+is undone if only the old definition is in use, and the new one adds no restriction. If two networks of one
+name were created independently, `_Contest.beats_independent` chooses between them.
 """
 
 from __future__ import annotations
@@ -42,10 +39,10 @@ _OVERDUE_S: Final = 30.0
 
 class _Outcome(Enum):
     WAIT = auto()
+    #: Apply the latest definition, as soon as no running container needs the previous one.
     FOLLOW = auto()
-    """Apply the latest definition, as soon as no running container needs the previous one."""
+    #: Make the previous definition the latest again, on all hosts.
     RESTORE = auto()
-    """Make the previous definition the latest again, on all hosts."""
 
 
 class _Users(NamedTuple):
@@ -60,8 +57,8 @@ class _Contest(NamedTuple):
 
     ours: _Users
     theirs: _Users
+    #: Hosts with earlier releases, which do not report their definition, may use the later one.
     has_unknown_users: bool
-    """Hosts with earlier releases, which do not report their definition, may use the later one."""
     adds_restriction: bool
 
     def beats_redefinition(self) -> bool:
@@ -69,7 +66,10 @@ class _Contest(NamedTuple):
         return not self.theirs.running and not self.has_unknown_users
 
     def beats_independent(self) -> bool:
-        """Whether ours prevails over a definition whose author did not know it."""
+        """Whether ours prevails over a definition whose author did not know it.
+
+        The one with running containers on more hosts wins, then the one with stopped containers on more.
+        """
         is_unused = not self.ours.running and not self.ours.stopped
         may_be_outnumbered = self.has_unknown_users and not self.ours.running
         if is_unused or may_be_outnumbered:
@@ -106,12 +106,12 @@ class NetworkArbiter:
         self._list_peers = list_peers
         self._started_at = now
         self._applied = dict(channel.networks)
+        #: When each wait began, by purpose and network.
         self._timers: dict[tuple[str, str], float] = {}
-        """When each wait began, by purpose and network."""
         self._used_timers: set[tuple[str, str]] = set()
         self._restored: set[str] = set()
+        #: The plugin's results; None while no plugin runs.
         self.copies: Mapping[str, Copy] | None = None
-        """The plugin's results; None while no plugin runs."""
         self.exposures: Mapping[str, HostExposure] = {}
         self.is_waiting = False
 

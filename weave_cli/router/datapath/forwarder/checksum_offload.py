@@ -10,8 +10,8 @@ Each frame to or from the TAP device starts with a virtio-net header (linux/virt
 An "unfinished" frame is one that Linux calls CHECKSUM_PARTIAL: its checksum field holds only the sum of the
 pseudo header (RFC 9293, 3.1).
 
-A checksum costs 2.5 µs in Python, as much as segmentation in the kernel. So whole TCP segments are taken from
-the device only while a neighbour accepts unfinished frames.
+The offloads are enabled only while a neighbour accepts unfinished frames. Otherwise they would gain nothing:
+completing a checksum in Python takes 2.5 µs, as long as the kernel needs for segmentation.
 """
 
 from __future__ import annotations

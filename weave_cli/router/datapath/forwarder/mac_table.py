@@ -1,9 +1,6 @@
 """Which MAC address is at which peer, learned from frames. No I/O.
 
 An address is local if a frame from it was captured on our bridge, and remote if one came through the mesh.
-
-If a remote address is captured, either its container has moved here, or two bridges were joined in a loop and
-the frame is an echo. A moved container is cut off while an echo is assumed, so that time is short.
 """
 
 from __future__ import annotations
@@ -23,7 +20,8 @@ log = logging.getLogger(__name__)
 MAC_LIFETIME_S: Final = 600.0
 EXPIRY_INTERVAL_S: Final = 60.0
 #: A captured frame from an address that was just seen at a peer is an echo: the two hosts are connected by
-#: another layer 2 path. After this time, it means that the container has moved here.
+#: another layer 2 path. After this time, it means that the container has moved here. The time is short,
+#: because a container that has moved is cut off until it ends.
 ECHO_WINDOW_S: Final = 2.0
 #: A container's location is reported again when it broadcasts, at most this often: the kernel may have
 #: learned another location from a frame that this process never saw.

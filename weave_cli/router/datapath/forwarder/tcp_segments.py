@@ -6,9 +6,8 @@ virtio-net header (checksum_offload.py), which says how to split the frame again
 
 The rules are the kernel's: same addresses, ports, acknowledgement, window, flags and options; consecutive
 sequence numbers; equal sizes except for the last; nothing after PSH. TCP checksums are not verified, so only
-segments from authenticated or checksummed packets may be joined.
-
-Go routers send without UDP checksums, so their segments are joined only on encrypted connections.
+segments from authenticated or checksummed packets may be joined. Go routers send no UDP checksums, so their
+segments qualify only on encrypted connections.
 """
 
 from __future__ import annotations

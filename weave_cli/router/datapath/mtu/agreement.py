@@ -5,10 +5,10 @@ knows: its paths, and the hosts that are away or announce nothing. It never incl
 host in the mesh, or two hosts would hold each other down forever.
 See docs/internals/data-path.md#all-hosts-agree-on-one-mtu.
 
-The limit is WEAVE_MTU, or else the lowest that these allow: the default route, which is known before the
-first connection; the route to each neighbour; the heartbeats of neighbours that announce nothing and so
-cannot follow us; and the last limit of each absent host, which new containers must reach when it returns.
-Wider routes do not raise the MTU, because a switch may not carry what the interface allows.
+Unless WEAVE_MTU sets the limit, it is the lowest MTU that the default route and the routes to neighbours
+allow. A wider route does not raise it, because a switch may not carry what the interface allows. Two kinds of
+hosts lower it further. A neighbour that announces nothing cannot follow us, so the size of its heartbeats
+counts. An absent host's last limit counts, because new containers must reach that host when it returns.
 """
 
 from __future__ import annotations
@@ -43,23 +43,23 @@ class HostLimits(NamedTuple):
 class Observation:
     """What the router knows at one moment. Sizes are container MTUs, so headers are already subtracted."""
 
+    #: What the default route allows.
     uplink: int
-    """What the default route allows."""
     has_ipv6: bool
+    #: The MTU that new containers have got so far; 0 if there is no bridge yet.
     current: int
-    """The MTU that new containers have got so far; 0 if there is no bridge yet."""
+    #: The largest MTU of running containers; 0 if there are none.
     containers: int
-    """The largest MTU of running containers; 0 if there are none."""
+    #: Whether the MTU of running containers can be changed.
     has_proxy: bool
-    """Whether the MTU of running containers can be changed."""
+    #: The other hosts in the mesh. Go routers and releases before 0.7.0 announce nothing.
     hosts: Mapping[PeerName, Announcement | None]
-    """The other hosts in the mesh. Go routers and releases before 0.7.0 announce nothing."""
+    #: The hosts that own addresses, and are therefore expected back.
     owners: Collection[PeerName]
-    """The hosts that own addresses, and are therefore expected back."""
+    #: What the route to each neighbour allows.
     paths: Mapping[PeerName, int]
-    """What the route to each neighbour allows."""
+    #: The MTU of each neighbour, from the size of its heartbeats.
     heard: Mapping[PeerName, int]
-    """The MTU of each neighbour, from the size of its heartbeats."""
 
 
 class MtuAgreement:

@@ -3,8 +3,8 @@
 The socket's filter rejects the flows that are already known, so the busiest ones cannot hide the others, and
 the work depends on the number of new flows rather than of frames.
 
-A packet socket adds 5 % to the cost of every frame, so it is open only briefly. It can take several samples
-to find a flow that sends in bursts, or one of more than 900.
+The socket adds 5 % to the cost of every frame, so it is open only briefly. A flow can therefore be missed for
+several samples if it sends in bursts, or if more than 900 flows are active.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Finds flows by sampling the VXLAN devices, and removes them when the bridge or the firewall changes.
 
-The shortcut is suspended while the bridge is in promiscuous mode, so `tcpdump -i weave` sees all frames.
-Kernels before 5.0, or without `cls_u32` and `act_mirred`, have no shortcut.
+The shortcut needs Linux 5.0 or later, with the modules `cls_u32` and `act_mirred`.
 """
 
 from __future__ import annotations

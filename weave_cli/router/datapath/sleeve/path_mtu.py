@@ -7,9 +7,10 @@ A lost probe proves nothing by itself. So each retry is followed by *witnesses*:
 have as many bytes. The loss counts only if that many bytes arrive. That rules out an outage, and also a full
 queue, which lets a single small packet in while it drops large ones.
 
-Every 10 s while frames above 552 bytes flow, the MTU in use is probed again, and one byte more. TCP typically
-resumes within a minute of a fault, but a container remembers the lower MTU for ten minutes. Each sender
-checks only its own direction, so transfers from a Go router or an earlier release still stall.
+A path can change. So while frames above 552 bytes flow, two sizes are probed every 10 s: the MTU in use, and
+one byte more. After the path has narrowed, TCP typically resumes within a minute. After it has widened, a
+container still remembers the lower MTU for ten minutes. Each router checks only the direction in which it
+sends, so transfers from a router without this check, such as a Go router, stall on a narrowed path.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """The wire format of overlay `vxlan`: heartbeat frames and control messages.
 
-Heartbeats take the same path as container frames. The layout is in docs/protocol/overlay.md#vxlan.
-
-A working TCP connection proves nothing about VXLAN's UDP port. Sending these frames requires NET_RAW.
+Heartbeats take the same path as container frames, because a working TCP connection proves nothing about
+VXLAN's UDP port. Sending them requires NET_RAW. The layout is in docs/protocol/overlay.md#vxlan.
 """
 
 from __future__ import annotations

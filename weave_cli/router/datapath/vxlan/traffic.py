@@ -3,8 +3,8 @@
 While the host sends frames, the forwarding entries show where they go. While it sends none, nothing is
 polled: the kernel reports the next frame.
 
-A broken path with traffic is therefore left within 3 s if sleeve works. The limits below slow the checks down
-beyond 100 neighbours (where broadcasts take 2 % of a core), or about 5,000 active remote containers.
+If a path breaks, its traffic moves to sleeve within 3 s, provided that sleeve works. To save CPU time, checks
+are less frequent with more than 100 neighbours, or more than about 5,000 active remote containers.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Keeps a Compose service's name within its project (docs/protocol/names.md#compose-services). No I/O.
 
-After the service is removed, a running client gets another project's container only if that is a successor
-(`OwnService.is_succeeded_by`). A host that was cut off meanwhile may miss the successor. Any restart of the
-client ends this protection, and it then gets any container of that name on its networks.
+A client that is running when the service is removed stays protected until it restarts. For that name, it gets
+another project's container only if that has taken the service's place (`OwnService.is_succeeded_by`). A host
+that was cut off at the time may not recognize such a successor.
 """
 
 from __future__ import annotations
@@ -21,10 +21,10 @@ class OwnService(NamedTuple):
     project: str
     listings: Sequence[ComposeService]
     is_removed: bool = False
+    #: If the service was removed: the IDs of its networks, on which a successor may take over its name.
     vacated_networks: Set[str] = frozenset()
-    """If the service was removed: the IDs of its networks, on which a successor may take over its name."""
+    #: If the service was removed: the projects that had used its name on its networks or the client's.
     earlier_projects: Set[str] = frozenset()
-    """If the service was removed: the projects that had used its name on its networks or the client's."""
 
     def is_succeeded_by(self, record: ContainerRecord, networks: Iterable[str]) -> bool:
         """Whether a container that has the name on these networks has taken the removed service's place."""

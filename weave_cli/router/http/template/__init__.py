@@ -1,1 +1,1 @@
-"""The subset of Go's text/template that `weave report --format` accepts. It must match Go exactly."""
+"""The subset of Go's text/template that `weave report --format` accepts, with exactly Go's output."""
