@@ -9,7 +9,7 @@ from typing import Final
 
 from tests.lab.checks import ping, until, wait_for_ping
 from tests.lab.hosts import Lab, LabHost
-from tests.lab.operations import start, write_password
+from tests.lab.operations import start, wait_for_connections, write_password
 from tests.lab.queries import ask_router, find_pid
 
 #: docs/guides/monitoring.md states this delay.
@@ -20,7 +20,7 @@ _AS_USER: Final = (
     " --ambient-caps=+dac_read_search env HOME=/tmp"
 )
 _NO_PLUGIN: Final = "the plugin is configured, but is not running"
-_JOURNAL: Final = "$(docker volume inspect -f '{{.Mountpoint}}' weavedb)/plugin"
+_JOURNAL: Final = "$(docker volume inspect -f '{{.Mountpoint}}' weavedb)/plugin/plugin.db"
 
 
 def _on_terminal(host: LabHost, command: str) -> str:
@@ -66,7 +66,7 @@ def _assert_none_ok(host: LabHost, cause: str) -> dict[str, tuple[bool, str]]:
 
 def _can_start(host: LabHost, docker: str = "docker", network: str = "--net=mesh") -> bool:
     """A start that does not succeed waits for up to 15 s, so it is abandoned, and ends after the repair."""
-    return host.sh(f"timeout 2 {docker} run --rm {network} busybox true").status == 0
+    return host.sh(f"timeout -s KILL 2 {docker} run --rm {network} busybox true").status == 0
 
 
 @contextmanager
@@ -114,8 +114,7 @@ def _break_daemons(host: LabHost) -> None:
 def _break_paths(lab: Lab, host: LabHost, other: LabHost, can_reach: Callable[[], bool]) -> None:
     index = host.run("docker exec client cat /sys/class/net/ethwe0/iflink")
     device = host.run(f"ip -o link | grep '^{index}:'").split()[1].partition("@")[0]
-    move = f"ip link add other type bridge && ip link set {device} master other"
-    with _broken(host, move, f"ip link set {device} master weave && ip link del other"):
+    with _broken(host, f"ip link set {device} nomaster", f"ip link set {device} master weave"):
         _assert_none_ok(host, "out of a weave bridge")
         assert not can_reach()
 
@@ -134,9 +133,9 @@ def _break_paths(lab: Lab, host: LabHost, other: LabHost, can_reach: Callable[[]
 
 def _fail_at_boot(host: LabHost) -> None:
     """The plugin cannot open its journal, and neither the router nor /run remembers that it ever ran."""
-    damage = f"docker kill weaveplugin && mv {_JOURNAL} {_JOURNAL}.good && touch {_JOURNAL}"
+    damage = f"docker kill weaveplugin && mv {_JOURNAL} {_JOURNAL}.good && mkdir {_JOURNAL}"
     boot = "rm /run/weave/router/plugin-*.alive && docker restart weave && docker start weaveplugin"
-    repair = f"docker stop weaveplugin && rm {_JOURNAL} && mv {_JOURNAL}.good {_JOURNAL}"
+    repair = f"docker stop weaveplugin && rmdir {_JOURNAL} && mv {_JOURNAL}.good {_JOURNAL}"
     with _broken(host, f"{damage} && {boot}", f"{repair} && docker start weaveplugin"):
         _assert_none_ok(host, _NO_PLUGIN)
         assert not _can_start(host)
@@ -162,3 +161,21 @@ def test_no_view_says_ok_while_a_host_is_broken(lab: Lab, two_hosts: tuple[LabHo
     other.run(f"weave relaunch --force {write_password(other, 'a password that only one host has')}")
     _assert_none_ok(host, "refused")
     assert not ping(host, "client", server, timeout=1)
+
+
+def test_a_host_that_is_connected_over_ipv6_only_counts_once(
+    lab: Lab, two_hosts: tuple[LabHost, LabHost]
+) -> None:
+    host, other = two_hosts
+    for each in two_hosts:
+        lab.set_families(each, 4, 6)
+    rule = "INPUT -p tcp --dport 6783 -j REJECT"
+    other.run(f"iptables -I {rule}")
+    try:
+        host.run("weave launch-router $HOST2", timeout=240)
+        other.run("weave launch-router [$HOST1_IPV6]:6783", timeout=240)
+        wait_for_connections(host, 1)
+        page = ask_router(host, "/overview")
+        assert [entry["label"] for entry in page["hosts"]] == ["host1", "host2"]
+    finally:
+        other.run(f"iptables -D {rule}")

@@ -162,7 +162,7 @@ def test_new_connection_has_a_grace_period(seconds: int, state: str) -> None:
 
 def test_refused_host_is_never_called_gone() -> None:
     (host,) = list_absent_hosts(absent_host_report(seconds=2 * GONE_AFTER_S, refusal=_WRONG_PASSWORD))
-    assert host.state is HostState.REFUSED and "rmpeer" not in host.fix
+    assert host.state is HostState.REFUSED and "rmpeer" not in str(host.fix)
 
 
 @pytest.mark.parametrize("width", [50, 80, 200])

@@ -6,12 +6,13 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.mesh_reports import mesh_report, name_of
+from tests.fakes.mesh_reports import absent_host_report, mesh_report, name_of
 from weave_cli.cli.status.host_table import draw_hosts
 from weave_cli.cli.status.json_output import overview
 from weave_cli.deploy.status import DaemonStatus
 from weave_cli.router.http.metrics import metrics
 from weave_cli.router.http.status_page import make_overview
+from weave_cli.router_api.report.host_states import GONE_AFTER_S
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.report.summary import reach_verdict
 
@@ -93,3 +94,10 @@ def test_a_view_says_what_it_cannot_check() -> None:
     assert "not checked: Docker and" in "".join(draw_hosts(mesh_report(2), None, width=200))
     (subject,) = reach_verdict(mesh_report(2) | _ipam(1, 2, Reserves=[_FULL]), ()).unchecked
     assert subject.startswith("whether other hosts have free addresses on network shop")
+
+
+def test_the_page_shows_a_decision_as_a_comment() -> None:
+    gone, *_ = make_overview(absent_host_report(seconds=GONE_AFTER_S), [])["hosts"]
+    remedy, decision = gone["fix"].splitlines()
+    assert remedy == "Start it again."
+    assert decision.startswith("# Removing a host") and "weave rmpeer" in decision
