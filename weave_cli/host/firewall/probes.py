@@ -248,7 +248,7 @@ def _probe_incoming(port: Port, path: Path, remote: int) -> BlockedPort | None:
         passes, chain = _trace(lambda: _arrives(source, target), path.other, path.own)
         if passes:
             return None
-        drops_replies = protocol == "udp" and not (_arrives(target, source) and _arrives(source, target))
+        drops_replies = protocol == "udp" and _arrives(target, source) and not _arrives(source, target)
         return BlockedPort(port, chain, drops_replies)
 
 
