@@ -62,6 +62,8 @@ class Mesh(FakeNetwork):
 
     def _arrive(self, station, node, address):
         self.dials[station.number, address] += 1
+        connected = {f"{self.stations[number].ip}:{PORT}" for number in station.neighbours}
+        assert not (node.find_expectation(address) and address in connected), "it may replace the connection"
         return super()._arrive(station, node, address)
 
     def list_connections(self) -> set[int]:
