@@ -19,6 +19,7 @@ from weave_cli.net.addresses import parse_cidr
 #: The modules whose imports of the kernel's functions are replaced with the methods of the same names.
 _CALLERS = """
 attach.address_claims attach.addresses.observation attach.container attach.dns attach.records
+deploy.gateway_isolator
 deploy.new_gateway
 plugin.gateway_keeper plugin.ipam.local_endpoints plugin.multicast_routes plugin.recovery.lost_interfaces
 plugin.registrar plugin.shared_networks plugin.veth_pairs plugin.wiring

@@ -59,7 +59,7 @@ def test_range_overlap_is_an_error_only_for_the_default_range(
     _set_routes(table, monkeypatch, tmp_path)
     with pytest.raises(HostError) as caught:
         check_range(None, reporter)
-    assert (caught.value.hint or "").endswith("docker network rm 0123456789ab")
+    assert (caught.value.hint or "").endswith("'docker network rm 0123456789ab'.")
     check_range("10.37.0.0/16", reporter)
     assert len(reporter.notices) == 1
     check_range("", reporter)

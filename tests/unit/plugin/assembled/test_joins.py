@@ -5,6 +5,7 @@ from contextlib import closing
 
 import pytest
 
+from tests.advice import decided
 from tests.fakes.docker_commands import RefusedError, send_request
 from weave_cli.base.errors import HostError, StoreError
 from weave_cli.base.settings import read_settings
@@ -123,7 +124,7 @@ def test_a_join_that_never_comes_does_not_keep_the_plugin_running(host, monkeypa
 def diagnose(host):
     def check():
         with closing(open_docker(read_settings())) as client:
-            return {finding.message: finding.fix for finding in check_lost_networks(client)}
+            return {finding.message: decided(finding.fix) for finding in check_lost_networks(client)}
 
     return host.complete(in_thread(check, "docker"))
 
@@ -142,11 +143,9 @@ def test_doctor_names_a_container_that_has_lost_its_first_network(host, monkeypa
     host.docker.create("web", Labels=labels)
     fail_in_join(host, monkeypatch, "web")
     seen = "container web is no longer on network weave, on which it was created"
-    assert diagnose(host)[seen].startswith(
-        "docker network connect --alias=app weave web && docker start web "
-    )
+    assert diagnose(host)[seen] == "docker network connect --alias=app weave web && docker start web"
     host.docker.start("web")
-    assert diagnose(host)[seen].startswith("docker network connect --alias=app weave web  # ")
+    assert diagnose(host)[seen] == "docker network connect --alias=app weave web"
     host.docker.connect("weave", "web")
     assert diagnose(host) == {}
 
@@ -160,7 +159,7 @@ def test_doctor_names_a_container_that_has_lost_another_network(host, monkeypatc
     fail_in_join(host, monkeypatch, "web")
     ((seen, fix),) = diagnose(host).items()
     assert seen == "container web has lost a network at its last start"
-    assert fix.startswith("# docker network connect NETWORK web && docker start web")
+    assert fix == "docker network connect NETWORK web && docker start web"
     host.docker.connect("weave", "web")
     assert list(diagnose(host)) == [seen], "another weave network proves nothing"
     host.docker.start("web")

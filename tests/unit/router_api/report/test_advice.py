@@ -34,7 +34,7 @@ def test_majority_decides_which_clock_is_wrong(connected: int, refused: int, rea
     host = list_hosts(report)[0]
     *_, finding = check_connections(router, mtu=None, underlay_mtu=1500)
     assert host.reason == finding.why == reason
-    assert host.fix == str(finding.fix) and decided(host.fix, where)
+    assert host.fix == finding.fix and decided(host.fix, where)
 
 
 def test_doctor_blames_this_host_if_all_connected_peers_agree() -> None:

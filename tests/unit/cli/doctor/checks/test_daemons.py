@@ -120,13 +120,19 @@ def test_doctor_names_disk_and_file() -> None:
     assert describe_storage(FULL) == nearly_full.message
 
 
+_FIRST_LAUNCH = (
+    "# To start a new mesh, run 'weave launch --encrypt'."
+    " To join one, run 'weave launch --join TOKEN' with a token from 'weave invite' on a member."
+)
+
+
 @pytest.mark.parametrize(
     ("changes", "fixes"),
     [
-        ({}, ["weave launch", "weave launch-plugin"]),
+        ({}, [_FIRST_LAUNCH, _FIRST_LAUNCH]),
         (
             {"config": HostConfig(daemons={"plugin": {}})},
-            ["weave launch --resume", "weave relaunch --recreate plugin"],
+            [_FIRST_LAUNCH, "weave relaunch --recreate plugin"],
         ),
         (
             {"config_error": StoreError("damaged", hint="Restore it.\nOr remove it.")},
@@ -138,7 +144,7 @@ def test_doctor_names_disk_and_file() -> None:
         ),
     ],
 )
-def test_plain_launch_is_advised_only_if_no_secret_can_be_lost(
+def test_no_fix_starts_an_open_mesh_or_loses_a_secret(
     mocker: MockerFixture, changes: dict[str, Any], fixes: list[str]
 ) -> None:
     mocker.patch.multiple(daemons, is_plugin_listening=lambda: False, find_proxy=lambda: None)

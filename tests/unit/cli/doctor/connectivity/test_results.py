@@ -8,6 +8,7 @@ import pytest
 from tests.fakes.mesh_reports import mesh_report
 from weave_cli.cli.doctor.actions import format_results
 from weave_cli.cli.doctor.connectivity.results import (
+    DOCTOR,
     Evidence,
     Loss,
     Probe,
@@ -112,7 +113,7 @@ def test_results_are_formatted() -> None:
         host="host2",
         address="10.40.0.0",
         probes=probes("udp")[1:2],
-        loss=Loss(leg="peer-bridge", reason="dropped", fix="weave doctor"),
+        loss=Loss(leg="peer-bridge", reason="dropped", fix=DOCTOR),
     )
     assert list(format_results([fine, broken])) == [
         "this host at 10.32.0.2",
