@@ -23,7 +23,6 @@ from weave_cli.cli.framework.location import Needs, find_remote_host, runs_remot
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.output.console import paint, print_stderr, print_wrapped, show, show_raw, write_file
 from weave_cli.cli.output.result import Output
-from weave_cli.cli.status.watch import watch_page
 from weave_cli.deploy.router_call import call_router
 from weave_cli.deploy.status import read_daemon_status, read_report
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
@@ -79,6 +78,8 @@ def emit_page(page: str, settings: Settings, output: Output) -> bool:
 
 def watch(page: str, settings: Settings, *, every_s: float) -> None:
     """Print a page repeatedly until Ctrl-C."""
+    from weave_cli.cli.status.watch import watch_page
+
     watch_page(partial(_read_watched, page, settings), title=f"weave status {page}".strip(), every_s=every_s)
 
 
