@@ -24,8 +24,8 @@ def _make_entry(subnet: str, *, is_excluded: bool = False) -> NetworkEntry:
         ("this host", "br-0123456789ab", "network blog", "on both", "docker network rm blog"),
         ("host2", "br-0123456789ab", "network 0123456789ab", "on both", "On host2, run: docker network rm"),
         ("host2", "docker_gwbridge", "docker_gwbridge", "cannot start there", "on host2, run: docker"),
-        ("this host", "docker0", "default bridge", "weaveDNS", "run: weave network rm proxy'"),
-        ("this host", "tun0", "the route", "behind that route", "run: weave network rm proxy'"),
+        ("this host", "docker0", "default bridge", "weaveDNS", "run: weave network rm proxy"),
+        ("this host", "tun0", "the route", "behind that route", "run: weave network rm proxy"),
     ],
 )
 def test_the_consequence_depends_on_the_device(
