@@ -9,9 +9,9 @@ from weave_cli.host.firewall.gateway_isolation import can_isolate, filters_all_b
 def should_isolate(client: Docker, *, did_before: bool = False) -> bool:
     """Whether weave, rather than Docker, is to isolate a new bridge. Raises DockerError.
 
-    Docker's way changes nothing on a host that filters all bridges already, and a swarm depends on it.
-    Docker filters all bridges before 27.3, and with `"userland-proxy": false`. Weave's way needs the module
-    br_netfilter to be loaded, or nft_meta_bridge (Linux 5.3). A bridge from before 0.8.0 has Docker's option.
+    Docker isolates a bridge by making all bridges of the host pass the firewall. That costs nothing if they
+    already do, as before Docker 27.3 or with `"userland-proxy": false`, and a swarm depends on it. Weave can
+    isolate the bridge only if the kernel has loaded br_netfilter, or has nft_meta_bridge (Linux 5.3).
     """
     if filters_all_bridges() and not did_before:
         return False

@@ -1,9 +1,8 @@
 """Compares docker_gwbridge with the settings that the engine gives a new bridge network. No I/O.
 
 Docker applies `default-network-opts` to networks that are created through its API, but not to the gateway
-bridge that it creates itself. All other settings of dockerd apply to every bridge (`userland-proxy`,
-`iptables`, `ip6tables`, `default-address-pools`), or only to docker0 (`ip`, `mtu`, `icc`, `ip-masq`, `bip`,
-`fixed-cidr`).
+bridge that it creates itself. No other setting needs comparing: each applies either to every bridge, like
+`userland-proxy`, or only to docker0, like `mtu`.
 """
 
 from __future__ import annotations

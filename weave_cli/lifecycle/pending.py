@@ -1,7 +1,4 @@
-"""Finds what `weave status` and `weave doctor` report about changes that are not in effect.
-
-On a host with systemd services, only root sees an open change. The status page never shows one.
-"""
+"""Finds what `weave status` and `weave doctor` report about changes that are not in effect."""
 
 from __future__ import annotations
 
@@ -23,7 +20,8 @@ from weave_cli.lifecycle import record
 
 def read_pending(client: Docker, settings: Settings) -> list[Pending]:
     """Return the open change, or else the parts of the stored configuration that are not in effect."""
-    if host_root() is not None and services.are_installed():  # a helper container cannot reach systemd
+    # Without root, this runs in a helper container, which cannot ask systemd about the services.
+    if host_root() is not None and services.are_installed():
         return []
     try:
         config = find_config(client, settings)

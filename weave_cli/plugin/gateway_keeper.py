@@ -4,10 +4,9 @@ Right after `Join`, Docker connects the container to that bridge, and creates it
 is missing. So `CreateEndpoint`, which precedes `Join`, waits until the bridge exists, and until an outdated
 one that is unused was replaced.
 
-While Docker starts and serves no API, the call is refused if the bridge is missing or recorded as outdated,
-and the plugin starts those containers afterwards. If Docker cannot be asked and there is no record of the
-bridge, the rules that isolate the ports are added anyway. A prune between the call and Docker's use of the
-bridge still leaves Docker's own bridge, which doctor reports.
+Docker serves no API while it starts. If the bridge is then missing or recorded as outdated, `CreateEndpoint`
+fails, and the plugin starts the container later. Without a record of the bridge, its ports are isolated as a
+precaution. If the bridge is pruned right after `CreateEndpoint`, Docker creates its own; doctor reports that.
 """
 
 from __future__ import annotations

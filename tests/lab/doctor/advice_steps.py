@@ -61,7 +61,7 @@ def paste_with_nft(host: LabHost, *codes: str) -> None:
     document = json.loads(host.sh("PATH=/run/nft:$PATH weave doctor -o json", timeout=LIMIT_S).stdout)
     fixes = [(row["code"], row["mend"]) for row in document["data"]["findings"] if row["mend"]]
     assert set(codes) <= set(dict(fixes)), fixes
-    pasted = (fix for code, fix in fixes if code in codes)
+    pasted = (accepted(fix) for code, fix in fixes if code in codes)
     host.run("\n".join(("set -e; PATH=/run/nft:$PATH", *pasted)))
 
 
@@ -89,10 +89,9 @@ def accept_local_containers(scene: Scene) -> None:
         host.run("iptables -w -t mangle -A INPUT -p udp --dport 53 -j DROP")
         host.run("iptables -w -t mangle -A FORWARD -j DROP")
         paste_with_nft(host, "firewall.bridge", "firewall.dns")
-        accepted = re.findall(
-            r"(?m)^-A (?:INPUT|FORWARD) (.*)-j ACCEPT", host.run("iptables -w -t mangle -S")
-        )
-        assert {rule.split()[1] for rule in accepted} == {"weave", "docker0", "docker_gwbridge"}, accepted
+        rules = re.findall(r"(?m)^-A (?:INPUT|FORWARD) (.*)-j ACCEPT", host.run("iptables -w -t mangle -S"))
+        devices = {rule.partition("-i ")[2].split()[0] for rule in rules}
+        assert devices == {"weave", "docker0", "docker_gwbridge", "br-+"}, rules
     host.set_bridge_filter(was_filtered)
 
 
@@ -160,7 +159,7 @@ def admit_the_peer_over_ssh(scene: Scene) -> None:
     document = json.loads(host.sh(f"{remotely} weave doctor -o json", timeout=LIMIT_S).stdout)
     (fix,) = (row["mend"] for row in document["data"]["findings"] if row["code"] == "firewall.policy")
     assert "in a shell on server," in document["notices"][-1]
-    host.run(f"{fix}\niptables -w -C {rule}")
+    host.run(f"{accepted(fix)}\niptables -w -C {rule}")
 
 
 def make_an_exception(scene: Scene) -> None:

@@ -2,9 +2,7 @@
 
 It exists only while a process has it open. The bridge must not learn from it, because frames from all peers
 arrive there; fdb.py maintains its forwarding entries instead. The bridge floods frames for unknown addresses
-to it.
-
-Flushed forwarding entries are not restored, because the flooded frames still arrive.
+to it, so entries that another program has flushed need not be restored.
 """
 
 from __future__ import annotations

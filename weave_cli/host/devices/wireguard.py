@@ -3,8 +3,6 @@
 The private key is generated here and then kept only by the kernel, where a restarted router finds it. Packets
 from the device's address leave through the device or not at all, whatever other routes exist, so frames are
 never sent unencrypted because the device is down.
-
-Transmit offloads are off. Under emulation, that saves 4 to 20 % of the instructions of a bulk transfer.
 """
 
 from __future__ import annotations
@@ -107,7 +105,8 @@ def ensure_tunnel(wanted: TunnelSettings, mtu: int) -> Tunnel:
         )
     set_link(link, f"set up {TUNNEL_DEVICE}", mtu=mtu)
     # The kernel segments large VXLAN packets before WireGuard gets them. With offloads, the segments share
-    # pages, so WireGuard must reallocate each to encrypt it. Without, one pass copies and checksums them.
+    # pages, so WireGuard must reallocate each to encrypt it. Without, one pass copies and checksums them,
+    # which saves 4 to 20 % of the instructions of a bulk transfer (measured under emulation).
     with suppress(OSError):  # it only saves CPU time
         disable_transmit_offloads(TUNNEL_DEVICE)
     ensure_flush_timeout()

@@ -33,7 +33,6 @@ _CONSEQUENCES: Final[Mapping[Purpose, str]] = {
 
 
 def check_devices(context: CheckContext) -> Iterator[Finding]:
-    """Filters are also missing if another program's `ingress` qdisc leaves no place for egress filters."""
     if not context.router_runs:
         return
     missing = read_missing_filters(context)

@@ -1,7 +1,4 @@
-"""Checks the IPsec policy that blocks unencrypted VXLAN on a host with a password.
-
-A 64-bit kernel may refuse that policy from a 32-bit program.
-"""
+"""Checks the IPsec policy that blocks unencrypted VXLAN on a host with a password."""
 
 from __future__ import annotations
 
