@@ -14,7 +14,6 @@ from weave_cli.deploy.host_state import DefaultNetwork, NetworkSpec, Pending, de
 from weave_cli.deploy.legacy import find_config, use_stored_name
 from weave_cli.deploy.observation import observe_daemons, read_default_networks
 from weave_cli.engine.client import Docker
-from weave_cli.engine.restart_advice import advise_on_change
 from weave_cli.lifecycle import record
 
 
@@ -62,6 +61,8 @@ def _advise_on_network(client: Docker, name: str, network: DefaultNetwork, wante
             f" with --network={quote_word(name)}, which deletes their files. Then run 'weave relaunch'."
         )
     if network.spec.subnet == wanted.subnet:
+        from weave_cli.engine.restart_advice import advise_on_change  # `weave status` rarely needs it
+
         cost = f"This recreates network {name}"
         return advise_on_change(client, network.running, "weave relaunch", cost=cost, networks=[name])
     members = sorted({*network.running, *network.stopped})
