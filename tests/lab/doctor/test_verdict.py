@@ -157,6 +157,7 @@ def test_no_view_says_ok_while_a_host_is_broken(lab: Lab, two_hosts: tuple[LabHo
     host.run("docker run --rm --net=mesh busybox true && weave stop-plugin && weave stop-proxy")
     views = _assert_all_ok(host)  # it runs only the router, on purpose
     assert "whether the plugin, which is not running, is turned off on purpose" in views["page"][1]
+    host.run("weave launch-plugin", timeout=120)  # without it, Docker would delay the cleanup
 
     other.run(f"weave relaunch --force {write_password(other, 'a password that only one host has')}")
     _assert_none_ok(host, "refused")
