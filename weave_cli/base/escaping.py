@@ -17,11 +17,13 @@ _KEPT: Final = re.compile(r"(\n|\t|\x1b\[[0-9;]*m)")
 _PLAIN_WORD: Final = re.compile(r"[\w@%+=:./-]+")
 #: `://USER:PASSWORD@`, where the password may contain `/` and `@`; not `://HOST:PORT/a@b`.
 _URL_PASSWORD: Final = re.compile(r"(://[^\s:/\[]{0,256}):(?!\d+/)\S{0,4096}@")
+#: A join token (net/join_token.py). A host's or container's name may have the prefix, but is shorter.
+_JOIN_TOKEN: Final = re.compile(r"(weave1_)[a-z2-7]{64,}")
 
 
 def redact_passwords(text: str) -> str:
-    """Replace the password of every URL in the text."""
-    return _URL_PASSWORD.sub(r"\1:xxxxx@", text)
+    """Replace the password of every URL in the text, and every join token."""
+    return _JOIN_TOKEN.sub(r"\1xxxxx", _URL_PASSWORD.sub(r"\1:xxxxx@", text))
 
 
 def escape_line(text: str) -> str:
