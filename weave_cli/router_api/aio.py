@@ -31,7 +31,8 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 #: Appears in the error of `docker run`. Docker stores only the text, so engine/recovery.py matches on it.
-ROUTER_NOT_RUNNING: Final = "the weave router is not running; start it with 'weave launch --resume'"
+#: It names no launch, since the right one depends on what is stored. engine/recovery.py matches its start.
+ROUTER_NOT_RUNNING: Final = "the weave router is not running; see 'weave status'"
 
 #: Limits only the time to connect: `send` limits the whole call.
 _TIMEOUT: Final = aiohttp.ClientTimeout(sock_connect=CONNECT_TIMEOUT_S)

@@ -197,7 +197,7 @@ def _check_fixed_address_without_router(host: LabHost) -> None:
     options = "-d --name early -h early.weave.local -e WEAVE_CIDR=10.2.1.1/24 busybox sleep 1000"
     host.run(f"docker $(weave config) run {options}")
     assert address(host, "early") == "10.2.1.1"
-    message = "the weave router is not running; start it with 'weave launch --resume'"
+    message = "the weave router is not running; see 'weave status'"
     options = "-e WEAVE_CIDR='10.2.1.2/24 net:default' busybox true"
     refused(host, f"run --rm {options}", status=125, message=message)
 
