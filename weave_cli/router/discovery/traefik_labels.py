@@ -18,7 +18,17 @@ _SERVICE_DEFAULTS: Final = {
     "loadbalancer.passhostheader": "true",
     "loadbalancer.strategy": "wrr",
     "loadbalancer.responseforwarding.flushinterval": "100ms",
+    "loadbalancer.healthcheck.followredirects": "true",
+    "loadbalancer.healthcheck.interval": "30s",
+    "loadbalancer.healthcheck.mode": "http",
+    "loadbalancer.healthcheck.timeout": "5s",
+    "loadbalancer.sticky.cookie.httponly": "false",
+    "loadbalancer.sticky.cookie.path": "/",
+    "loadbalancer.sticky.cookie.secure": "false",
 }
+_BOOLEANS: Final = {"1": "true", "t": "true", "true": "true", "0": "false", "f": "false", "false": "false"}
+_DURATION: Final = re.compile(r"(\d{1,9})(ms|s|m|h|)")
+_UNIT_MS: Final = {"ms": 1, "": 1000, "s": 1000, "m": 60_000, "h": 3_600_000}
 _MAX_REPORTED: Final = 20
 _MAX_NAME_LENGTH: Final = 80
 
@@ -114,15 +124,28 @@ def _read_services(labels: Mapping[str, str]) -> _Objects:
     if _is_disabled(labels):
         return {}
     return {
-        (kind, key): _SERVICE_DEFAULTS | _omit_server(options)
+        (kind, key): _normalize_service(options)
         for (kind, key), options in _read_objects(labels).items()
         if kind.endswith(".services")
     }
 
 
-def _omit_server(options: Mapping[str, str]) -> dict[str, str]:
-    """Each replica is a server of its own, with its own port, scheme and weight."""
-    return {name: value for name, value in options.items() if not name.startswith("loadbalancer.server.")}
+def _normalize_service(options: Mapping[str, str]) -> dict[str, str]:
+    """Spell equal options alike, and omit the server: each replica has its own port, scheme and weight."""
+    defaults = dict(_SERVICE_DEFAULTS)
+    if any(name.startswith("loadbalancer.sticky.cookie") for name in options):
+        defaults |= {"loadbalancer.sticky": "true", "loadbalancer.sticky.cookie": "true"}
+    return {
+        name: _normalize_value(name, value)
+        for name, value in {**defaults, **options}.items()
+        if not name.startswith("loadbalancer.server.")
+    }
+
+
+def _normalize_value(name: str, value: str) -> str:
+    if name.endswith(("interval", "timeout")) and (match := _DURATION.fullmatch(value)):
+        return f"{int(match[1]) * _UNIT_MS[match[2]]}ms"
+    return _BOOLEANS.get(value.lower(), value)
 
 
 def find_conflicts(containers: Iterable[tuple[str, str, Mapping[str, str]]]) -> list[LabelConflict]:

@@ -59,3 +59,34 @@ def test_replicas_conflict_if_their_service_differs_in_more_than_its_server(
     assert not find_conflicts(
         [("one", "web-1", first), ("two", "web-2", second | {"traefik.enable": "false"})]
     )
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "is_dropped"),
+    [
+        ("passhostheader=True", "", False),
+        ("passhostheader=1", "passhostheader=true", False),
+        ("passhostheader=0", "", True),
+        ("healthcheck.interval=60s", "healthcheck.interval=1m", False),
+        ("healthcheck.timeout=10", "healthcheck.timeout=10000ms", False),
+        ("healthcheck.interval=1s", "healthcheck.interval=1m", True),
+        ("healthcheck.path=/ healthcheck.interval=30s healthcheck.timeout=5s", "healthcheck.path=/", False),
+        (
+            "healthcheck.path=/ healthcheck.mode=http healthcheck.followredirects=t",
+            "healthcheck.path=/",
+            False,
+        ),
+        ("healthcheck.path=/ healthcheck.interval=5s", "healthcheck.path=/", True),
+        ("sticky=true sticky.cookie=true sticky.cookie.name=id", "sticky.cookie.name=id", False),
+        ("sticky.cookie.secure=false sticky.cookie.httponly=false", "sticky.cookie.path=/", False),
+        ("sticky.cookie.path=/", "", True),
+        ("sticky.cookie.name=id", "sticky.cookie.name=ID", True),
+    ],
+)
+def test_service_options_are_compared_as_traefik_reads_them(first, second, is_dropped):
+    def to_labels(options):
+        pairs = (option.split("=") for option in ("server.port=80", *options.split()))
+        return {f"traefik.http.services.api.loadbalancer.{name}": value for name, value in pairs}
+
+    conflicts = find_conflicts([("one", "web-1", to_labels(first)), ("two", "web-2", to_labels(second))])
+    assert bool(conflicts) == is_dropped
