@@ -12,7 +12,8 @@ from tests.lab.compose.shop import DOCS
 from tests.lab.hosts import LabHost
 from tests.lab.operations import report
 
-_OVERRIDES: Final = re.findall(r"```yaml\n(.*?)```", (DOCS / "guides/compose.md").read_text(), re.DOTALL)
+_GUIDE: Final = (DOCS / "guides/compose.md").read_text()
+_OVERRIDES: Final = re.findall(r"```yaml\n(.*?)```", _GUIDE, re.DOTALL)
 #: The hosts of a running mesh have neither `weave dns-default` nor a registry.
 _PROJECT: Final = (
     (DOCS / "examples/placement/compose.yaml")
@@ -64,12 +65,16 @@ def list_notes(host: LabHost) -> list[str]:
 
 def test_web_keeps_its_database(joined_pair: tuple[LabHost, LabHost]) -> None:
     near, far = joined_pair
-    for host, override in zip(joined_pair, _OVERRIDES, strict=True):
+    for host in joined_pair:
         compose_plugin.install(host)
         write(host, "compose.yaml", _PROJECT)
-        write(host, _OVERRIDE, override)
-    run(far, "docker compose up -d")
+    run(far, "docker compose up -d db")  # the project is older than its overrides
     store(far, "original")
+    run(far, "docker compose stop")
+    for host, override in zip(joined_pair, _OVERRIDES, strict=True):
+        write(host, _OVERRIDE, override)
+    first_options = "".join(re.findall(r"add `(\S+)` this once", _GUIDE))
+    run(far, f"docker compose up -d {first_options}")
     for command in ("docker compose up -d", *_USUAL_COMMANDS):
         run(near, command)
         assert read(near) == "original", command

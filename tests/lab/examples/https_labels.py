@@ -39,6 +39,7 @@ _LABELS: Final = {
 }
 #: What the guide advises for those labels.
 _CORRECTIONS: Final = {
+    "docker.network": "wiki_default",
     "http.routers.lan.entrypoints": "lan",
     "http.routers.tls.tls.certresolver": "letsencrypt",
     "http.routers.resolver.tls.certresolver": "letsencrypt",
