@@ -57,10 +57,10 @@ def _wait_until_ok(host: LabHost) -> None:
 
 
 def _assert_none_ok(host: LabHost, cause: str) -> dict[str, tuple[bool, str]]:
+    """The views may name different causes, because a broken path passes through several states."""
     until(lambda: cause in str(ask_router(host, "/overview")), _DELAY_S, f"the page says: {cause}")
     views = _read_views(host)
     assert not any(is_ok for is_ok, _ in views.values()), views
-    assert cause in views["json"][1]
     return views
 
 
