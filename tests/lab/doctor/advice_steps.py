@@ -215,12 +215,12 @@ def recreate_the_gateway_bridge(scene: Scene) -> None:
 def keep_the_range_despite_a_vpn(scene: Scene) -> None:
     """Pasted as it is, the fix must not reset the host."""
     host = scene.host
-    host.run("ip link add vpn0 up type bridge && ip route add 10.0.0.0/8 dev vpn0")
+    host.run("ip link add vpn0 up type bridge && ip route add 10.46.0.0/16 dev vpn0")
     try:
         fixes = list_fixes(host, "ranges.routes")
     finally:
         host.run("ip link del vpn0")
-    assert decided(fixes[0], "discards").endswith("--ipalloc-range=198.18.0.0/15")
+    assert decided(fixes[0], "discards").startswith("weave reset --keep-config")
     host.run("\n".join(("set -e", *fixes)))
 
 
