@@ -78,7 +78,7 @@ def test_wrong_clock_is_reported_on_every_host(router: Callable[..., Router]) ->
         assert not [finding for finding in findings if "rmpeer" in str(finding.fix)]
     for other in (host1, host2):
         status, text = other.ask("DELETE", "/peer/host3")
-        assert status == 400 and "its addresses may be in use" in text
+        assert status == 400 and "may be in use: a router runs" in text
 
     wrong.stop()
     host2.host.heal_from(wrong.host)
