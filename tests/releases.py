@@ -10,22 +10,23 @@ from tests.prerequisites import require, require_program
 
 _ROOT: Final = Path(__file__).parents[1]
 
-#: Commits, oldest first. Add one after each release.
-RELEASES: Final = (
-    "1ecd1d5",
-    "aa0c403",
-    "6a8932c",
-    "509b180b",
-    "ec73f0df",
-    "cd061dc1",
-    "05063b79",
-    "516f65ce",
-    "6a369167",
-    "0e1c3440",
-    "942d1a49",
-    "964e9d80",
-    "16d81648",
-)
+#: The commit of each release and its version, oldest first. Add one after each release.
+VERSIONS: Final = {
+    "1ecd1d5": "0.1.0",
+    "aa0c403": "0.2.0",
+    "6a8932c": "0.2.0",
+    "509b180b": "0.3.0",
+    "ec73f0df": "0.4.0",
+    "cd061dc1": "0.5.0",
+    "05063b79": "0.6.0",
+    "516f65ce": "0.7.0",
+    "6a369167": "0.8.0",
+    "0e1c3440": "0.9.0",
+    "942d1a49": "0.10.0",
+    "964e9d80": "0.10.1",
+    "16d81648": "0.10.2",
+}
+RELEASES: Final = tuple(VERSIONS)
 
 
 def read_git(*arguments: str) -> bytes:
