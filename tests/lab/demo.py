@@ -45,10 +45,14 @@ def show(*hosts: LabHost) -> str:
     named = {host.name: host for host in hosts}
     output = ""
     for name, command in read_example("--encrypt", hosts[0].ip):
-        for token in re.findall(r"weave1_\w+", output):
-            command = command.replace(_TOKEN, token)
-        output += run_and_echo(named[name], command)
+        output += run_and_echo(named[name], insert_token(command, output))
     return output
+
+
+def insert_token(command: str, output: str) -> str:
+    """Replace the README's placeholder with the token that an earlier command has printed."""
+    token = re.search(r"weave1_\w+", output)
+    return command.replace(_TOKEN, token[0]) if token else command
 
 
 def example(address: str) -> list[tuple[str, str]]:

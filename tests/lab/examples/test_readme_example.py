@@ -1,22 +1,78 @@
-"""Runs the example of README.md verbatim, as `make demo` does, and its variant without encryption."""
+"""Runs the examples of README.md verbatim and in order, on the same two hosts."""
 
 from __future__ import annotations
 
+import re
+from collections.abc import Iterator
 from functools import partial
+from typing import Final
 
 import pytest
 
 from tests.lab import demo
+from tests.lab.examples.first_example import check_names_and_status
+from tests.lab.examples.tutorial import ROOT
 from tests.lab.hosts import LabHost
 from tests.lab.operations import at_once, wait_for_connections
+from tests.lab.terminal import Terminal
+
+_CONTAINER: Final = "root@container:/#"
+#: Not for lab hosts, which have weave already. tests/packaging/test_pipx.py runs the first of these.
+_OTHER_COMMANDS: Final = ("sudo PIPX_HOME=", "make ")
+_SHELL_PROMPT: Final = r"(?m)^/ # "
+
+
+def _read_steps() -> Iterator[tuple[str, str]]:
+    """The prompt and the command of each line in the README's blocks of commands."""
+    for language, block in re.findall(r"(?ms)^```(\w*)\n(.*?)^```", (ROOT / "README.md").read_text()):
+        for line in () if language else block.splitlines():
+            if not line.startswith(_OTHER_COMMANDS):
+                prompt, _, command = line.partition(" ")
+                assert prompt in ("host1$", "host2$", _CONTAINER), f"which host runs this? {line}"
+                yield prompt, command
+
+
+def _type_into_container(terminal: Terminal, steps: Iterator[tuple[str, str]]) -> str:
+    """Type the next steps into the container's shell until it exits. Returns their output."""
+    output = ""
+    for prompt, command in steps:
+        assert prompt == _CONTAINER, f"the container is still open: {command}"
+        terminal.type(command)
+        if command == "exit":
+            break
+        output += terminal.wait_for(_SHELL_PROMPT)
+    assert terminal.wait_for_end() == 0, output
+    return output
 
 
 @pytest.mark.smoke
-def test_the_example_of_the_readme(two_hosts: tuple[LabHost, LabHost]) -> None:
-    two_hosts[0].run("docker images -aq --filter label=works.weave.content | xargs -r docker rmi -f")
-    shown = demo.show(*two_hosts)
-    assert "1 packets received" in shown
+def test_the_examples_of_the_readme(two_hosts: tuple[LabHost, LabHost]) -> None:
+    first = two_hosts[0]
+    hosts = {f"{host.name}$": host for host in two_hosts}
+    first.run("docker images -aq --filter label=works.weave.content | xargs -r docker rmi -f")
+    for host in two_hosts:
+        host.run("docker tag busybox ubuntu")  # lab hosts cannot pull
+    state = "docker ps -aq; docker network ls -q --filter driver=weavemesh"
+    before = [host.run(state) for host in two_hosts]
+
+    shown = ""
+    steps = _read_steps()
+    for prompt, text in steps:
+        command = demo.insert_token(text, shown)
+        if " -ti " in command:
+            with hosts[prompt].terminal(command) as terminal:
+                terminal.wait_for(_SHELL_PROMPT)
+                check_names_and_status(*two_hosts)
+                shown += _type_into_container(terminal, steps)
+        else:
+            shown += demo.run_and_echo(hosts[prompt], command)
+
+    assert shown.count("1 packets received") == 2
+    assert re.search(r"inet 10\.\S+/12 .* ethwe0", shown)
     assert "Connections: 1 (1 established)" in shown
+    assert [host.run(state) for host in two_hosts] == before
+    for host in two_hosts:
+        host.run("docker rmi ubuntu")
 
 
 @pytest.mark.night

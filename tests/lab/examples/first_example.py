@@ -1,40 +1,28 @@
-"""The original example, without encryption, and the resulting status output."""
+"""What two hosts report while the README's first example runs, which has no encryption."""
 
 from __future__ import annotations
-
-import pytest
 
 from tests.lab.checks import until, wait_for_ping
 from tests.lab.hosts import LabHost
 from tests.lab.operations import report, start
 
-TwoHosts = tuple[LabHost, LabHost]
 
-
-@pytest.mark.smoke
-@pytest.mark.full
-def test_containers_on_two_hosts_connect_by_name_and_status_agrees(two_hosts: TwoHosts) -> None:
-    host1, host2 = two_hosts
-    host1.run("weave launch", timeout=120)
-    host1.run("docker run --net=weave -h foo.weave.local $(weave dns-args) -tdi --name first busybox")
-    host2.run("weave launch $HOST1", timeout=120)
-    # The name or the MAC address may still be propagating between the newly connected hosts.
-    ping = "docker run --net=weave $(weave dns-args) --rm busybox ping -c1 -W2 -q foo"
-    until(lambda: ", 0% packet loss" in host2.run(ping), 30, "foo responds")
+def check_names_and_status(host1: LabHost, host2: LabHost) -> None:
+    """Call while each host runs the example's container. Adds a second one on host2 for the checks."""
     start(host2, "second", "--net=weave -h bar.weave.local $(weave dns-args)")
-    wait_for_ping(host1, "first", "bar")
+    wait_for_ping(host1, host1.run("docker ps -q --filter network=weave").strip(), "bar")
 
     def agrees() -> bool:
         for host, other in ((host1, host2), (host2, host1)):
             _check_connections(host, other, outbound=host is host2)
             _check_peers(host, other)
             _check_names(host)
-            _check_ipam(host, other)
+            _check_ipam(host, other, active=1 if host is host1 else 2)
             _check_overview(host)
         return True
 
-    # The addresses of the removed containers are released a moment later.
     until(agrees, 60, "all status pages agree")
+    host2.run("docker rm -f second")
 
 
 def _check_connections(host: LabHost, other: LabHost, *, outbound: bool) -> None:
@@ -58,9 +46,9 @@ def _check_names(host: LabHost) -> None:
     assert host.run("weave dns-lookup foo") == host.run("weave dns-lookup foo.weave.local")
 
 
-def _check_ipam(host: LabHost, other: LabHost) -> None:
+def _check_ipam(host: LabHost, other: LabHost, *, active: int) -> None:
     own, others = host.run("weave status ipam").splitlines()
-    assert f"({host.name})" in own and own.endswith("(1 active)")
+    assert f"({host.name})" in own and own.endswith(f"({active} active)")
     assert f"({other.name})" in others and "active" not in others
     assert int(own.split()[1]) + int(others.split()[1]) == 2**20
 
