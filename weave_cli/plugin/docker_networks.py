@@ -62,6 +62,8 @@ class NetworkKeeper:
         disconnected = await self._docker.read_many(
             lambda client: list(list_disconnected(client, network)), repeat
         )
+        if not (disconnected or stranded):
+            return
         actions = await self._docker.call(restore_containers, network, disconnected, stranded)
         while action := await in_thread(lambda: next(actions, None), "docker"):
             outcome, message = action
