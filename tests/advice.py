@@ -3,20 +3,6 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
-from typing import TypeVar
-
-_Test = TypeVar("_Test")
-
-
-def covers(*findings: str) -> Callable[[_Test], _Test]:
-    """Declare that a test causes these findings, runs their printed fixes, and sees them disappear.
-
-    Each is a literal: a code, such as "gateway.nat". Where several findings share the code, add a phrase
-    from the source of this one: "dns.default: has moved to".
-    """
-    assert findings
-    return lambda test: test
 
 
 def decided(fix: object, containing: str = "") -> str:

@@ -12,7 +12,6 @@ from typing import Final
 
 import pytest
 
-from tests.advice import covers
 from tests.lab.checks import until
 from tests.lab.compose import compose_plugin
 from tests.lab.compose.shop import DOCS
@@ -42,7 +41,6 @@ _BLOG: Final = "/var/lib/blog"
 _UPLOAD_S: Final = 65
 
 
-@covers("discovery.network: was created again")
 @pytest.mark.timeout(1200)
 def test_a_server_publishes_a_site_at_home_and_reaches_nothing_else(
     lab: Lab, spare_pair: tuple[LabHost, LabHost]

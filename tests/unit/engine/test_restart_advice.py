@@ -4,9 +4,10 @@ import pytest
 
 from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.locks import locked
-from weave_cli.engine.restart_advice import advise_on_restart
+from weave_cli.engine.restart_advice import advise_on_change, advise_on_restart
 
-_REMARK = "  # Docker deletes {} (--rm) if the start fails"
+_RISK = "Docker deletes {} (--rm) if the start fails"
+_RUN = ". To go ahead, run: "
 
 
 @pytest.fixture
@@ -23,25 +24,34 @@ def engine():
 
 
 @pytest.mark.parametrize(
-    ("names", "options", "fix"),
+    ("name", "fix"),
     [
-        (["web"], {}, "docker restart web vpn agent"),
-        (["db"], {}, "docker restart db && docker restart shell" + _REMARK.format("shell")),
-        (["job"], {}, "docker restart job tap" + _REMARK.format("job")),
-        (["web", "job"], {"change": "x"}, "docker stop web vpn agent && x; docker start web vpn agent"),
-        (
-            ["db"],
-            {"change": "x"},
-            "docker stop db && x; docker start db && docker restart shell" + _REMARK.format("shell"),
-        ),
-        (["db", "job"], {"stays_down": True}, "docker stop db"),
-        ([], {"change": "x"}, "x"),
+        ("web", "docker restart web vpn agent"),
+        ("db", f"# {_RISK.format('shell')}{_RUN}docker restart db && docker restart shell"),
+        ("job", f"# {_RISK.format('job')}{_RUN}docker restart job tap"),
     ],
 )
-def test_commands(engine, names, options, fix):
-    assert advise_on_restart(engine.client, names, **options) == fix
+def test_a_restart_is_a_decision_only_if_it_can_delete_a_container(engine, name, fix):
+    assert str(advise_on_restart(engine.client, [name])) == fix
+
+
+@pytest.mark.parametrize(
+    ("names", "stays_down", "command"),
+    [
+        (["web", "job"], False, "docker stop web vpn agent && x; docker start web vpn agent"),
+        (["db"], False, "docker stop db && x; docker start db && docker restart shell"),
+        (["db", "job"], True, "docker stop db"),
+        ([], False, "x"),
+    ],
+)
+def test_a_change_is_always_a_decision(engine, names, stays_down, command):
+    fix = advise_on_change(engine.client, names, "x", cost="It costs", networks=(), stays_down=stays_down)
+    (comment,) = fix.comments
+    assert (fix.commands, comment.command) == ((), command)
+    assert comment.text.startswith("It costs")
+    assert (_RISK.format("shell") in comment.text) == ("shell" in command)
 
 
 def test_no_command_without_knowing_a_busy_sidecar(engine):
     with locked(engine, "vpn"):
-        assert advise_on_restart(engine.client, ["web"]).startswith("# run 'weave doctor' when")
+        assert str(advise_on_restart(engine.client, ["web"])).startswith("# run 'weave doctor' when")

@@ -20,7 +20,12 @@ _FALLBACK = {"Overlay": "vxlan", "Reason": "reworded\n", "Code": "no-heartbeats"
 def _router() -> Router:
     """One live connection on sleeve, one failed and one waiting target, and one unreachable peer."""
     connection = SimpleNamespace(
-        conn_id=1, remote=PeerName(2), address="10.0.0.2:6783", outbound=True, established=True
+        conn_id=1,
+        remote=PeerName(2),
+        address="10.0.0.2:6783",
+        outbound=True,
+        established=True,
+        other_address="",
     )
     node = SimpleNamespace(
         peers=list,

@@ -38,7 +38,7 @@ def test_connection_error_names_the_address_and_the_fix() -> None:
         with pytest.raises(RouterUnreachableError) as caught:
             RouterClient(address).get_status()
     assert address in caught.value.message
-    assert "weave launch" in (caught.value.hint or "")
+    assert "weave doctor" in (caught.value.hint or "")
 
 
 def test_status_pages_are_paths() -> None:
