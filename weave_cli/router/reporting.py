@@ -178,11 +178,9 @@ def _list_connections(
 def _list_targets(
     node: MeshNode, departed: Container[str], now: float, to_unix: ToUnix
 ) -> Iterator[LocalConnection]:
-    """Yield the targets that have no connection, unless their host is connected in the other IP family."""
+    """Yield the targets that have no connection."""
     connected = {connection.other_address for connection in node.connections() if connection.established}
     for target in node.targets():
-        if target.address in connected and (target.failure is None or target.failure.code in DIAL_FAILURES):
-            continue
         entry: LocalConnection = {
             "Address": target.address,
             "Outbound": True,
@@ -197,6 +195,8 @@ def _list_targets(
         is_refused = failure is not None and failure.code in PASSWORD_MISMATCHES | INCOMPATIBILITIES
         if target.address in departed and not is_refused:
             entry["HasLeft"] = True
+        if target.address in connected and (target.failure is None or target.failure.code in DIAL_FAILURES):
+            entry["UsesOtherFamily"] = True
         yield {**entry, "Error": escape_line(str(failure or "")), **format_failure(failure)}
 
 

@@ -178,5 +178,6 @@ def test_a_host_that_is_connected_over_ipv6_only_counts_once(
         wait_for_connections(host, 1)
         page = ask_router(host, "/overview")
         assert [entry["label"] for entry in page["hosts"]] == ["host1", "host2"]
+        assert f"-> {other.ip}:6783" in host.run("weave status connections"), "the target is still listed"
     finally:
         other.run(f"iptables -D {rule}")

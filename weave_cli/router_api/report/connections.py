@@ -73,9 +73,10 @@ def is_self(connection: LocalConnection) -> bool:
 def is_needed(connection: LocalConnection) -> bool:
     """Whether a connection or target should lead to a peer.
 
-    False for a target at which no peer is expected: this host, or one that has left the mesh.
+    False for a target at which no peer is expected: this host, one that has left the mesh, or one that is
+    connected in the other IP family.
     """
-    return not (is_self(connection) or connection.get("HasLeft"))
+    return not (is_self(connection) or connection.get("HasLeft") or connection.get("UsesOtherFamily"))
 
 
 def find_peer(connection: LocalConnection) -> PeerLabel | None:

@@ -142,6 +142,8 @@ class LocalConnection(FailureFields):
     """Only the kernel overlay works, so the peer cannot relay. Added in 0.10.1."""
     HasLeft: NotRequired[bool]
     """The target's host has left the mesh with `weave reset`."""
+    UsesOtherFamily: NotRequired[bool]
+    """The target's host is connected, but at its address in the other IP family."""
 
 
 class NatPeer(TypedDict):
