@@ -6,6 +6,7 @@ import random
 
 from weave_cli.base.names import PeerName
 from weave_cli.router.datapath.overlay.interface import Neighbour
+from weave_cli.router.datapath.vxlan.connection import VxlanConnection
 from weave_cli.router.datapath.vxlan.heartbeat import (
     Heartbeat,
     HeartbeatKind,
@@ -13,7 +14,6 @@ from weave_cli.router.datapath.vxlan.heartbeat import (
     encode_acknowledgement,
     encode_heartbeat,
 )
-from weave_cli.router.datapath.vxlan.path_check import CheckedConnection
 
 _US, _THEM = PeerName(1), PeerName(2)
 
@@ -29,7 +29,7 @@ def seeds() -> list[bytes]:
 
 def check(data: bytes) -> None:
     neighbour = Neighbour(conn_id=1, uid=3, name=_THEM, nickname="them", address="10.0.0.2", udp_port=6784)
-    connection = CheckedConnection(neighbour, us=_US, mtu=1450, rng=random.Random(0))
+    connection = VxlanConnection(neighbour, us=_US, mtu=1450, rng=random.Random(0))
     connection.start(0.0)
     if data and data[0] & 1:
         heartbeat = decode_heartbeat(data[1:])

@@ -13,7 +13,7 @@ overlay takes over, and slow heartbeats continue, so that the path is used again
     PROBATION   a proof arrives, but the other one is overdue         HELD
                 both directions have worked for PROBATION_S           WORKING      Established
 
-PROBATION has no timeout: a silent path stays in it. The checks are in a subclass, in path_check.py.
+PROBATION has no timeout: a silent path stays in it. path_check.py describes the checks.
 
 On a working path, heartbeats of the overlay's MTU detect a black hole (path_mtu.py). While either direction
 has one, the path stays WORKING, but both ends report BlackHole, and use it only if no other overlay works.
@@ -48,6 +48,9 @@ from weave_cli.router.datapath.vxlan import reasons
 from weave_cli.router.datapath.vxlan.heartbeat import (
     ETHERNET_HEADER_LEN,
     SUB_TAG_ACKNOWLEDGED,
+    SUB_TAG_ECHO_REPLY,
+    SUB_TAG_ECHO_REQUEST,
+    SUB_TAG_HELD,
     SUB_TAG_INTERVAL,
     SUB_TAG_LOSES_LARGE,
     Heartbeat,
@@ -56,7 +59,9 @@ from weave_cli.router.datapath.vxlan.heartbeat import (
     encode_acknowledgement,
     encode_heartbeat,
 )
+from weave_cli.router.datapath.vxlan.path_check import PathCheck
 from weave_cli.router.datapath.vxlan.path_mtu import PathMtuMonitor, PathMtuStatus
+from weave_cli.router.mesh.rate_limit import earliest
 
 log = logging.getLogger(__name__)
 
@@ -66,11 +71,18 @@ MAX_FIRST_INTERVAL_S: Final = 1.0
 FIRST_ACK_TIMEOUT_S: Final = 0.05
 #: While the last heartbeat is unacknowledged. Some packet loss must not look like a dead path.
 RETRY_INTERVAL_S: Final = 0.5
+#: Without a check, one echo request tells whether the heartbeats or their acknowledgements are being lost.
+_RETRIES_BEFORE_ECHO: Final = 3
 ESTABLISH_TIMEOUT_S: Final = 5.0
 #: Intervals vary by this fraction, so that hundreds of connections do not send at once.
 _JITTER: Final = 0.1
-#: How long to wait for an overdue heartbeat or acknowledgement, or a quarter of the interval if longer.
+#: How long to wait for an overdue heartbeat or acknowledgement: this time, or this fraction of the interval.
 GRACE_S: Final = 2.5
+_GRACE_FRACTION: Final = 0.25
+#: On a slow path, each deadline is later by this many round trips.
+_SLACK_ROUND_TRIPS: Final = 4
+#: Acknowledgements of older heartbeats still prove the path, but give no round-trip time.
+_MAX_UNACKNOWLEDGED: Final = 32
 #: A timer that fires this late means that the router was stalled: replies may be queued but unread.
 _LATE_S: Final = 1.5
 #: While the path is held and gets no replies.
@@ -78,6 +90,10 @@ HELD_INTERVAL_S: Final = 5.0
 #: While a held path gets replies again. It is used after it has worked for PROBATION_S.
 PROBATION_INTERVAL_S: Final = 1.0
 PROBATION_S: Final = 3.0
+#: A proof is recent for a held path unless the next one is half an interval late.
+_RECENT_WHILE_HELD_S: Final = 1.5 * HELD_INTERVAL_S
+#: During probation, one acknowledgement may be lost and the next one half an interval late.
+_RECENT_PROBATION_INTERVALS: Final = 2.5
 #: While large heartbeats are being lost for a reason that is not known yet.
 SUSPECT_INTERVAL_S: Final = 1.0
 _NEVER: Final = float("-inf")
@@ -130,7 +146,7 @@ class VxlanConnection:
         self._heard_at = self._acknowledged_at = _NEVER
         self._number = 0
         #: Number and send time of each heartbeat since the last acknowledgement.
-        self._unacknowledged: deque[tuple[int, float]] = deque(maxlen=32)
+        self._unacknowledged: deque[tuple[int, float]] = deque(maxlen=_MAX_UNACKNOWLEDGED)
         self._first_intervals = Backoff(FIRST_INTERVAL_S, MAX_FIRST_INTERVAL_S)
         #: Intervals for a working path: our preferred one, our announced one, and the neighbour's.
         self._wanted_s = self._ours_s = self._theirs_s = MIN_INTERVAL_S
@@ -144,12 +160,23 @@ class VxlanConnection:
         self._send_error: str | None = None
         #: The reason of the last BlackHole event; empty after Established.
         self._reported_reason = ""
+        self._check: PathCheck | None = None
+        #: Whether nothing has arrived over TCP since the last echo request.
+        self._is_echo_outstanding = False
+
+    # Calls from the data path
 
     def start(self, now: float) -> None:
         """Send the first heartbeat; the kernel must have the forwarding entry by now."""
         self._state = _State.STARTING
         self._unused_since = now
         self._send_heartbeat(now)
+
+    def check(self, now: float) -> None:
+        """Start a check, unless one is running or the path is not in use."""
+        if self.is_working and self._check is None:
+            self._check = PathCheck(now)
+            self._send_heartbeat(now)
 
     def request_interval(self, seconds: int, now: float) -> None:
         """Ask for this interval between heartbeats while the path works."""
@@ -196,36 +223,28 @@ class VxlanConnection:
 
     def receive_control(self, sub_tag: int, body: bytes, now: float) -> None:
         """Handle a control message. Unknown ones, which newer versions may send, are ignored."""
-        if sub_tag == SUB_TAG_LOSES_LARGE and body:
+        self._is_echo_outstanding = False
+        if sub_tag == SUB_TAG_ECHO_REQUEST:
+            self._events.append(ControlReady(SUB_TAG_ECHO_REPLY, body[:4]))
+        elif sub_tag == SUB_TAG_ECHO_REPLY:
+            self._on_echo_reply(body, now)
+        elif sub_tag == SUB_TAG_HELD:
+            if self.is_working:
+                self._hold(now, reasons.describe_loss(self.neighbour, now - self._heard_at))
+        elif sub_tag == SUB_TAG_LOSES_LARGE and body:
             self._mtu_status.peer_loses_large = body[0] == 1
             self._report_path_mtu()
             self._announce_interval(now)
-            return
-        if sub_tag == SUB_TAG_INTERVAL and body:
+        elif sub_tag == SUB_TAG_INTERVAL and body:
             self._set_intervals(self._ours_s, min(max(body[0], MIN_INTERVAL_S), MAX_INTERVAL_S), now)
-            return
-        acknowledgement = decode_acknowledgement(body) if sub_tag == SUB_TAG_ACKNOWLEDGED else None
-        if acknowledgement is None or not 0 < acknowledgement[1] <= self._number:
+        elif sub_tag == SUB_TAG_ACKNOWLEDGED and (acknowledgement := decode_acknowledgement(body)):
+            self._on_acknowledgement(*acknowledgement, now)
+        else:
             log.debug(
                 "ignored vxlan control %d of %d bytes from %s", sub_tag, len(body), self.neighbour.label
             )
-            return
-        if acknowledgement[0] == HeartbeatKind.PLAIN:
-            self._acknowledged_at = now
-            self._was_stalled = False
-            self._send_error = None
-            sent_at = next((at for number, at in self._unacknowledged if number == acknowledgement[1]), None)
-            if sent_at is not None:
-                self._unacknowledged.clear()
-                self._latency.add(now - sent_at)
-            if self.is_working and sent_at is not None:
-                self._monitor.on_small_arrival(now)
-                self._schedule_heartbeat(now)
-            self._update_state(now)
-        elif acknowledgement[0] in (HeartbeatKind.FULL_SIZE, HeartbeatKind.LARGE):
-            self._monitor.on_arrival(HeartbeatKind(acknowledgement[0]), now)
-        self._report_path_mtu()
-        self._announce_interval(now)
+        if not self._unacknowledged:
+            self._check = None
 
     def on_send_error(self, text: str) -> None:
         """Record a network error for a heartbeat, to be reported if the path is held."""
@@ -240,7 +259,9 @@ class VxlanConnection:
 
     def next_wake(self) -> float | None:
         """When to call on_wake; None before the start."""
-        return None if self._state is _State.NEW else min(self._next_heartbeat, self._deadline)
+        if self._state is _State.NEW:
+            return None
+        return earliest(self._next_heartbeat, self._deadline, self._check.due if self._check else None)
 
     def on_wake(self, now: float) -> None:
         if (wake := self.next_wake()) is None:
@@ -249,9 +270,12 @@ class VxlanConnection:
             self._was_stalled = True
             self._not_held_before = now + GRACE_S
         if now >= self._deadline:
-            self._hold(now)
+            self._hold_overdue(now)
         elif now >= self._next_heartbeat:
             self._send_heartbeat(now)
+        if self._check and self._check.is_due(now):
+            self._send_heartbeat(now)
+            self._check.on_request(self._request_echo())
 
     def send_heartbeat_early(self, now: float) -> bool:
         """Send the next heartbeat now if it is due soon, to save a wake-up. Returns whether it was sent."""
@@ -275,6 +299,43 @@ class VxlanConnection:
         """Whether large frames are lost in either direction."""
         return self._monitor.loses_large or self._mtu_status.peer_loses_large
 
+    # Received control messages
+
+    def _on_acknowledgement(self, kind: int, number: int, now: float) -> None:
+        if not 0 < number <= self._number:
+            log.debug("ignored an acknowledgement of an unsent heartbeat from %s", self.neighbour.label)
+            return
+        if kind == HeartbeatKind.PLAIN:
+            self._on_plain_acknowledgement(number, now)
+        elif kind in (HeartbeatKind.FULL_SIZE, HeartbeatKind.LARGE):
+            self._monitor.on_arrival(HeartbeatKind(kind), now)
+        self._report_path_mtu()
+        self._announce_interval(now)
+
+    def _on_plain_acknowledgement(self, number: int, now: float) -> None:
+        self._acknowledged_at = now
+        self._was_stalled = False
+        self._send_error = None
+        if (sent_at := dict(self._unacknowledged).get(number)) is not None:
+            self._unacknowledged.clear()
+            self._latency.add(now - sent_at)
+            if self.is_working:
+                self._monitor.on_small_arrival(now)
+                self._schedule_heartbeat(now)
+        self._update_state(now)
+
+    def _on_echo_reply(self, body: bytes, now: float) -> None:
+        if (check := self._check) is None:
+            return
+        check.on_reply(body, now, last_heartbeat_at=self._sent_at)
+        if check.has_failed:
+            # The neighbour must switch too, or its frames would teach our kernel to reply over this path.
+            self._events.append(ControlReady(SUB_TAG_HELD, b""))
+            lost_s = now - check.started_at
+            self._hold(now, reasons.describe_loss(self.neighbour, lost_s, self._send_error, is_outbound=True))
+
+    # Deadlines and intervals
+
     @property
     def _deadline(self) -> float:
         """When the path is held unless it works before then."""
@@ -284,7 +345,7 @@ class VxlanConnection:
             overdue_at = self._proven_at + self._silence_s
         else:
             return float("inf")
-        return max(overdue_at + 4 * self._latency.seconds, self._not_held_before)
+        return max(overdue_at + _SLACK_ROUND_TRIPS * self._latency.seconds, self._not_held_before)
 
     @property
     def _proven_at(self) -> float:
@@ -297,7 +358,7 @@ class VxlanConnection:
 
     @property
     def _silence_s(self) -> float:
-        return self._interval_s * (1 + _JITTER) + max(GRACE_S, self._interval_s / 4)
+        return self._interval_s * (1 + _JITTER) + max(GRACE_S, self._interval_s * _GRACE_FRACTION)
 
     def _announce_interval(self, now: float) -> None:
         """Announce our interval. A faulty path uses the shortest, as does the overlay that replaces it."""
@@ -320,6 +381,8 @@ class VxlanConnection:
             self._not_held_before = min(deadline, now + self._silence_s)
             self._send_heartbeat(now)
 
+    # Sent heartbeats
+
     def _send_heartbeat(self, now: float) -> None:
         self._number += 1
         self._sent_at = now
@@ -337,6 +400,14 @@ class VxlanConnection:
         else:
             interval_s = self._add_jitter(HELD_INTERVAL_S)
         self._next_heartbeat = now + self._latency.stretch(interval_s)
+        if self.is_working and self._check is None and len(self._unacknowledged) == _RETRIES_BEFORE_ECHO:
+            self._request_echo()
+
+    def _request_echo(self) -> bytes:
+        body = self._number.to_bytes(4, "big")
+        self._is_echo_outstanding = True
+        self._events.append(ControlReady(SUB_TAG_ECHO_REQUEST, body))
+        return body
 
     def _send_large(self, now: float) -> None:
         for kind in self._monitor.choose(now):
@@ -351,6 +422,17 @@ class VxlanConnection:
             number=self._number,
         )
         self._events.append(HeartbeatReady(kind, encode_heartbeat(heartbeat, size)))
+
+    def _schedule_heartbeat(self, now: float) -> None:
+        """Schedule the next heartbeat of a working path."""
+        self._next_heartbeat = now + self._add_jitter(
+            SUSPECT_INTERVAL_S if self._monitor.suspects_black_hole else self._interval_s
+        )
+
+    def _add_jitter(self, interval_s: float) -> float:
+        return interval_s * self._rng.uniform(1 - _JITTER, 1 + _JITTER)
+
+    # Transitions
 
     def _update_state(self, now: float) -> None:
         """Make the transition that a heartbeat or an acknowledgement causes, if any."""
@@ -376,15 +458,22 @@ class VxlanConnection:
         self._report_state()
         self._send_large(now)
 
-    def _hold(self, now: float, reason: str = "", *, is_stalled: bool = False) -> None:
-        reason = reason or reasons.describe_silence(
-            self.neighbour,
-            silence_s=now - (self._proven_at if self.is_working else self._unused_since),
-            heard_ago_s=now - self._heard_at,
-            error=self._send_error,
+    def _hold_overdue(self, now: float) -> None:
+        """Hold the path at its deadline. If heartbeats arrive but an echo does not, TCP is the cause."""
+        silence_s = now - (self._proven_at if self.is_working else self._unused_since)
+        heard_ago_s = now - self._heard_at
+        if self.is_working and self._is_echo_outstanding and reasons.is_heard(silence_s, heard_ago_s):
+            self._hold(now, reasons.describe_stall(self.neighbour), is_stalled=True)
+            return
+        reason = reasons.describe_silence(
+            self.neighbour, silence_s=silence_s, heard_ago_s=heard_ago_s, error=self._send_error
         )
+        self._hold(now, reason)
+
+    def _hold(self, now: float, reason: str, *, is_stalled: bool = False) -> None:
         self._events.append(Held(reason, is_stalled))
         self._state = _State.HELD
+        self._check = None
         self._unused_since = now
         self._monitor.on_silence()
         self._announce_interval(now)
@@ -393,20 +482,13 @@ class VxlanConnection:
     def _worked_recently(self, now: float) -> bool:
         """Whether both proofs are recent enough to begin probation, or to continue it."""
         if self._state is _State.HELD:
-            return self._proven_at > self._unused_since and now - self._proven_at < 1.5 * HELD_INTERVAL_S
+            return self._proven_at > self._unused_since and now - self._proven_at < _RECENT_WHILE_HELD_S
         # The neighbour may have left its probation before us, and be back at the usual interval.
-        is_heard = now - self._heard_at < 1.5 * HELD_INTERVAL_S
-        limit_s = 2.5 * self._latency.stretch(PROBATION_INTERVAL_S)
+        is_heard = now - self._heard_at < _RECENT_WHILE_HELD_S
+        limit_s = _RECENT_PROBATION_INTERVALS * self._latency.stretch(PROBATION_INTERVAL_S)
         return is_heard and now - max(self._acknowledged_at, self._probation_since) < limit_s
 
-    def _schedule_heartbeat(self, now: float) -> None:
-        """Schedule the next heartbeat of a working path."""
-        self._next_heartbeat = now + self._add_jitter(
-            SUSPECT_INTERVAL_S if self._monitor.suspects_black_hole else self._interval_s
-        )
-
-    def _add_jitter(self, interval_s: float) -> float:
-        return interval_s * self._rng.uniform(1 - _JITTER, 1 + _JITTER)
+    # Reports
 
     def _report_path_mtu(self) -> None:
         """Report changes of the path MTU and of black holes."""

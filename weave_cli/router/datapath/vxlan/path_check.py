@@ -9,13 +9,7 @@ Releases before 0.3.0 ignore echo requests, so their paths are held only after t
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
-
-from weave_cli.router.datapath.overlay.interface import ControlReady
-from weave_cli.router.datapath.vxlan import reasons
-from weave_cli.router.datapath.vxlan.connection import VxlanConnection
-from weave_cli.router.datapath.vxlan.heartbeat import SUB_TAG_ECHO_REPLY, SUB_TAG_ECHO_REQUEST, SUB_TAG_HELD
 
 #: On a working path with a shorter round trip, a check costs a single heartbeat.
 _FIRST_WAIT_S: Final = 0.125
@@ -24,86 +18,32 @@ _FIRST_WAIT_S: Final = 0.125
 _ROUND_S: Final = 0.04
 #: With 20 % packet loss, one check in 400,000 loses this many heartbeats in a row.
 ROUNDS: Final = 8
-#: Without a check, one echo request tells whether the heartbeats or their acknowledgements are being lost.
-_RETRIES_BEFORE_ECHO: Final = 3
 
 
-@dataclass(slots=True)
-class _Check:
-    started_at: float
-    #: When the next round is due; None while a reply is outstanding, so that a busy neighbour gets no more.
-    due: float | None
-    request: bytes = b""
-    replies: int = 0
+class PathCheck:
+    """One check. Its connection sends the heartbeats and requests, and drops it after an acknowledgement."""
 
+    def __init__(self, now: float) -> None:
+        self.started_at = now
+        #: When the next round is due; None while a reply is outstanding, so a busy neighbour gets no more.
+        self.due: float | None = now + _FIRST_WAIT_S
+        self._request = b""
+        self._replies = 0
 
-class CheckedConnection(VxlanConnection):
-    """A VXLAN path that can be checked on demand."""
+    @property
+    def has_failed(self) -> bool:
+        return self._replies >= ROUNDS
 
-    _check: _Check | None = None
-    #: Whether nothing has arrived over TCP since the last echo request.
-    _is_echo_outstanding = False
+    def is_due(self, now: float) -> bool:
+        return self.due is not None and now >= self.due
 
-    def check(self, now: float) -> None:
-        """Start a check, unless one is running or the path is not in use."""
-        if self.is_working and self._check is None:
-            self._check = _Check(now, due=now + _FIRST_WAIT_S)
-            self._send_heartbeat(now)
+    def on_request(self, body: bytes) -> None:
+        """Begin a round: a heartbeat was sent, and an echo request with this body."""
+        self.due = None
+        self._request = body
 
-    def receive_control(self, sub_tag: int, body: bytes, now: float) -> None:
-        self._is_echo_outstanding = False
-        if sub_tag == SUB_TAG_ECHO_REQUEST:
-            self._events.append(ControlReady(SUB_TAG_ECHO_REPLY, body[:4]))
-        elif sub_tag == SUB_TAG_ECHO_REPLY:
-            self._receive_reply(body, now)
-        elif sub_tag == SUB_TAG_HELD:
-            if self.is_working:
-                self._hold(now, reasons.describe_loss(self.neighbour, now - self._heard_at))
-        else:
-            super().receive_control(sub_tag, body, now)
-            if not self._unacknowledged:
-                self._check = None
-
-    def next_wake(self) -> float | None:
-        wake = super().next_wake()
-        if wake is None or self._check is None or self._check.due is None:
-            return wake
-        return min(wake, self._check.due)
-
-    def on_wake(self, now: float) -> None:
-        super().on_wake(now)
-        if (check := self._check) and check.due is not None and now >= check.due:
-            self._send_heartbeat(now)
-            check.due = None
-            check.request = self._request_echo()
-
-    def _receive_reply(self, body: bytes, now: float) -> None:
-        check = self._check
-        if check is None or check.due is not None or body != check.request:
-            return
-        check.replies += 1
-        check.due = max(now, self._sent_at + _ROUND_S)
-        if check.replies >= ROUNDS:
-            # The neighbour must switch too, or its frames would teach our kernel to reply over this path.
-            self._events.append(ControlReady(SUB_TAG_HELD, b""))
-            lost_s = now - check.started_at
-            self._hold(now, reasons.describe_loss(self.neighbour, lost_s, self._send_error, is_outbound=True))
-
-    def _send_heartbeat(self, now: float) -> None:
-        super()._send_heartbeat(now)
-        if self.is_working and self._check is None and len(self._unacknowledged) == _RETRIES_BEFORE_ECHO:
-            self._request_echo()
-
-    def _request_echo(self) -> bytes:
-        request = self._number.to_bytes(4, "big")
-        self._is_echo_outstanding = True
-        self._events.append(ControlReady(SUB_TAG_ECHO_REQUEST, request))
-        return request
-
-    def _hold(self, now: float, reason: str = "", *, is_stalled: bool = False) -> None:
-        if not reason and self.is_working and self._is_echo_outstanding:
-            is_stalled = reasons.is_heard(now - self._proven_at, now - self._heard_at)
-        self._check = None
-        super()._hold(
-            now, reasons.describe_stall(self.neighbour) if is_stalled else reason, is_stalled=is_stalled
-        )
+    def on_reply(self, body: bytes, now: float, *, last_heartbeat_at: float) -> None:
+        """Count an echo reply, unless it is a repeat or belongs to another round."""
+        if self.due is None and body == self._request:
+            self._replies += 1
+            self.due = max(now, last_heartbeat_at + _ROUND_S)

@@ -36,7 +36,6 @@ from weave_cli.router.datapath.vxlan.heartbeat import (
     HeartbeatKind,
     decode_heartbeat,
 )
-from weave_cli.router.datapath.vxlan.path_check import CheckedConnection
 from weave_cli.router.datapath.vxlan.wireguard import is_tunnel_address
 
 #: With up to this many neighbours, heartbeats are sent together. With more, they are spread over time.
@@ -49,7 +48,7 @@ class PeerMtuChanged:
     """The size of a neighbour's large heartbeats has changed."""
 
 
-class VxlanPaths(Paths[CheckedConnection]):
+class VxlanPaths(Paths[VxlanConnection]):
     """The VXLAN side of all connections. `on_event(conn_id, event)` gets all events except heartbeats."""
 
     def __init__(
@@ -93,7 +92,7 @@ class VxlanPaths(Paths[CheckedConnection]):
         source = connection.tunnel.address if connection.tunnel else self.source
         self._mtu = mtu
         self._probes[end.conn_id] = PathProbe(end.address, end.udp_port, source=source)
-        self.overlays[end.conn_id] = CheckedConnection(
+        self.overlays[end.conn_id] = VxlanConnection(
             connection.neighbour,
             us=self._us,
             mtu=mtu,

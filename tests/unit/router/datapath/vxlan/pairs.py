@@ -7,9 +7,8 @@ from collections.abc import Callable
 
 from weave_cli.base.names import PeerName
 from weave_cli.router.datapath.overlay.interface import ControlReady, Neighbour
-from weave_cli.router.datapath.vxlan.connection import HeartbeatReady
+from weave_cli.router.datapath.vxlan.connection import HeartbeatReady, VxlanConnection
 from weave_cli.router.datapath.vxlan.heartbeat import Heartbeat, HeartbeatKind, decode_heartbeat
-from weave_cli.router.datapath.vxlan.path_check import CheckedConnection
 
 MTU = 1450
 START = 1000.0
@@ -29,8 +28,8 @@ def neighbour(number: int, **changes: object) -> Neighbour:
     return Neighbour(**{**fields, **changes})  # type: ignore[arg-type]
 
 
-def connection(us: int, other: Neighbour) -> CheckedConnection:
-    return CheckedConnection(other, us=PeerName(0x7A0000000000 + us), mtu=MTU, rng=random.Random(us))
+def connection(us: int, other: Neighbour) -> VxlanConnection:
+    return VxlanConnection(other, us=PeerName(0x7A0000000000 + us), mtu=MTU, rng=random.Random(us))
 
 
 def small_heartbeat(*, number: int) -> Heartbeat:

@@ -17,9 +17,8 @@ from weave_cli.router.datapath.overlay.interface import (
     IntervalChanged,
     remote_port,
 )
-from weave_cli.router.datapath.vxlan.connection import HeartbeatReady
+from weave_cli.router.datapath.vxlan.connection import HeartbeatReady, VxlanConnection
 from weave_cli.router.datapath.vxlan.heartbeat import decode_heartbeat
-from weave_cli.router.datapath.vxlan.path_check import CheckedConnection
 from weave_cli.router.datapath.vxlan.reasons import find_obstacle
 
 
@@ -315,7 +314,7 @@ def test_stalled_router_reads_queued_replies_before_holding_the_path(pair: Pair)
 
 def test_slow_replies_cause_neither_a_heartbeat_flood_nor_a_black_hole() -> None:
     ends = connection(1, neighbour(2)), connection(2, neighbour(1))
-    in_flight: deque[tuple[float, CheckedConnection, object]] = deque()
+    in_flight: deque[tuple[float, VxlanConnection, object]] = deque()
     events, heartbeats = [], 0
     for end in ends:
         end.start(0)

@@ -9,8 +9,7 @@ import pytest
 
 from tests.unit.router.datapath.vxlan.pairs import PLAIN, START, Pair
 from weave_cli.router.datapath.overlay.interface import ControlReady, Held
-from weave_cli.router.datapath.vxlan.connection import VxlanConnection
-from weave_cli.router.datapath.vxlan.heartbeat import SUB_TAG_ECHO_REPLY, SUB_TAG_ECHO_REQUEST
+from weave_cli.router.datapath.vxlan.heartbeat import SUB_TAG_ECHO_REPLY, SUB_TAG_ECHO_REQUEST, SUB_TAG_HELD
 from weave_cli.router.datapath.vxlan.path_check import ROUNDS
 
 
@@ -119,7 +118,9 @@ def test_repeated_reply_counts_once(pair: BusyPair) -> None:
 
 def test_path_to_an_earlier_release_is_held_only_after_the_usual_silence(pair: BusyPair) -> None:
     """Such a neighbour cannot be told to switch, and one end alone must not."""
-    pair.ends["b"].__class__ = VxlanConnection  # type: ignore[assignment]
+    receive = pair.ends["b"].receive_control
+    unknown = (SUB_TAG_ECHO_REQUEST, SUB_TAG_ECHO_REPLY, SUB_TAG_HELD)
+    pair.ends["b"].receive_control = lambda tag, body, now: tag in unknown or receive(tag, body, now)
     pair.loses = lambda now, sender, kind: sender == "a"
     pair.send_traffic(60)
     assert pair.held() == []
