@@ -12,7 +12,6 @@ from weave_cli.router.dns.registry.filters import Subnets
 from weave_cli.router.dns.registry.recovery import RecoveringNames
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.registry.resolution import Client, Question, Resolution
-from weave_cli.router.dns.registry.table import NameTable
 
 
 @dataclass
@@ -36,6 +35,6 @@ def make_resolver(registry: NameRegistry, records: RecordTable | None = None) ->
     return NameResolver(registry, RecoveringNames(registry, [], read_steady), records or RecordTable())
 
 
-def lookup(table: NameTable, name: str, subnets: Subnets = ()) -> list[int]:
+def lookup(table: NameRegistry, name: str, subnets: Subnets = ()) -> list[int]:
     """The addresses that a client in these subnets gets for a name; duplicates are possible."""
     return [entry.address for entry in table.select(table.find(name), subnets)]

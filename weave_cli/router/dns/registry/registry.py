@@ -1,10 +1,13 @@
-"""Registers this host's names and exchanges all names by gossip (docs/protocol/names.md). No I/O."""
+"""Registers this host's names, exchanges all names by gossip (docs/protocol/names.md), and looks them up.
+
+No I/O. One thread changes the registry; any thread may call the lookups, and read `generation`.
+"""
 
 from __future__ import annotations
 
 import logging
 from collections import deque
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple
 
@@ -21,6 +24,13 @@ from weave_cli.router.dns.registry.entries import (
     is_in_domain,
     merge_entries,
     split_families,
+    storage_order,
+)
+from weave_cli.router.dns.registry.filters import (
+    Subnets,
+    without_ambiguous,
+    without_silent,
+    without_unreachable,
 )
 from weave_cli.router.dns.registry.gossip import (
     MIN_KNOWN_STATE_BYTES,
@@ -31,7 +41,7 @@ from weave_cli.router.dns.registry.gossip import (
     decode_message,
     split_message,
 )
-from weave_cli.router.dns.registry.table import NameTable
+from weave_cli.router.dns.registry.table import LocalNames, SharedNames
 from weave_cli.router.mesh.gossip import Gossiper, PeerDirectory
 from weave_cli.router.mesh.rate_limit import earliest
 
@@ -65,8 +75,8 @@ class _Received(NamedTuple):
     has_pending: bool
 
 
-class NameRegistry(NameTable, Gossiper):
-    """A NameTable that this host can change, and that gossip keeps in sync with the mesh."""
+class NameRegistry(Gossiper):
+    """The names of all hosts. This host changes its own, and gossip keeps the others up to date."""
 
     def __init__(
         self,
@@ -77,7 +87,18 @@ class NameRegistry(NameTable, Gossiper):
         default_subnet: Cidr | None = None,
         to_unix: ToUnix = same_time,
     ) -> None:
-        super().__init__(name, default_subnet)
+        """`name` is the local peer's, and `default_subnet` is that of the automatic network."""
+        self._us = name
+        self._default_subnet = default_subnet
+        self._shared = SharedNames(name)
+        self._local = LocalNames()
+        #: Change counter. It is incremented after the change, so a reader that checks it before a lookup
+        #: never mistakes old data for current.
+        self.generation = 0
+        #: The subnets of isolated networks that span all hosts.
+        self._isolated_subnets: tuple[Cidr, ...] = ()
+        #: The peers that are currently unresponsive.
+        self.silent: frozenset[PeerName] = frozenset()
         self._to_unix = to_unix
         self.domain = domain if domain.endswith(".") else f"{domain}."
         self._directory = directory
@@ -87,12 +108,72 @@ class NameRegistry(NameTable, Gossiper):
         #: The gossiper for CHANNEL6.
         self.ipv6 = _Ipv6Gossiper(self)
         self._pending = PendingEntries()
+        #: The entries of peers that were stopped a moment ago. Their containers may still be running.
         self.departed = EntryIndex()
-        """The entries of peers that were stopped a moment ago. Their containers may still be running."""
         self._departures: deque[tuple[float, list[NameEntry]]] = deque()
         self._unrepeated: set[Identity] = set()
         self._repeat_at: float | None = None
         self._sweep_at: float | None = None
+
+    # Lookups
+
+    def entries(self) -> list[NameEntry]:
+        """All entries, including tombstones, in storage order."""
+        return sorted([*self._shared.entries.values(), *self._local.entries()], key=storage_order)
+
+    def find(self, name: str) -> Sequence[NameEntry]:
+        """The live entries of an absolute name, ignoring case."""
+        matches = (*self._shared.index.find_name(name), *self._local.index.find_name(name))
+        return without_ambiguous(matches, self._find_address_owners, self._us, self.silent)
+
+    def has_descendants(self, name: str) -> bool:
+        """Whether there are live entries below an absolute name."""
+        return self._shared.index.has_descendants(name) or self._local.index.has_descendants(name)
+
+    def select(self, entries: Sequence[NameEntry], subnets: Subnets) -> list[NameEntry]:
+        """Omit entries that the client cannot reach or that are on unresponsive peers, if there are others.
+
+        `subnets` are those of the client's interfaces; empty if unknown.
+        """
+        families: Sequence[Sequence[NameEntry]] = split_families(entries)
+        if subnets:
+            # A local network may use the same subnet as the automatic one. It is then impossible to know
+            # which of the two the client is on.
+            local = self._local.subnets() - {self._default_subnet}
+            families = [
+                without_unreachable(family, subnets, local=local, isolated=self._isolated_subnets)
+                for family in families
+            ]
+        return [entry for family in families for entry in without_silent(family, self.silent) or family]
+
+    def _find_address_owners(self, address: int) -> Sequence[NameEntry]:
+        """Return the entries that compete for an address.
+
+        A local network may reuse addresses of the automatic network without a conflict.
+        """
+        shared = self._shared.index.find_address(address)
+        if self._default_subnet is not None and address in self._default_subnet.network:
+            return shared
+        return (*shared, *self._local.index.find_address(address))
+
+    def reverse(self, address: int) -> str | None:
+        """Return the name for an address: its container's hostname if known, otherwise its first name.
+
+        Local networks come first.
+        """
+        entries = self._local.index.find_address(address) or self._shared.index.find_address(address)
+        live = [entry for entry in entries if not entry.hostname.startswith("*.")]
+        if not live:
+            return None
+        return next((entry for entry in live if entry.is_hostname), live[0]).hostname
+
+    def has_entry(self, identity: Identity) -> bool:
+        """Whether the entry is known, live or as a tombstone."""
+        return identity in self._shared.entries or self._local.has_entry(identity)
+
+    def find_local_subnet(self, container: str, address: int) -> Cidr | None:
+        """The subnet of a container's address, if its network exists only on this host."""
+        return self._local.find_subnet(container, address)
 
     # Changes of our own entries
 
@@ -129,7 +210,7 @@ class NameRegistry(NameTable, Gossiper):
             self._local.add(new_entry.revived(is_hostname=is_hostname))
             self.generation += 1
             return
-        entry = (self._find_same(new_entry) or new_entry).revived(is_hostname=is_hostname)
+        entry = (self._shared.find_same(new_entry) or new_entry).revived(is_hostname=is_hostname)
         _log.debug("adding %s", entry)
         self._store([entry], now)
         self._announce([entry], now)
@@ -145,11 +226,11 @@ class NameRegistry(NameTable, Gossiper):
         """Remove our entries that match all filters; None matches everything."""
         if self._local.remove(hostname, container, address):
             self.generation += 1
-        self._tombstone(self._find_ours(hostname, container, address), now)
+        self._tombstone(self._shared.find_ours(hostname, container, address), now)
 
     def _make_local(self, container: str, address: int, subnet: Cidr, now: float) -> None:
         """Keep an address's names on this host, and withdraw those that were already announced."""
-        announced = self._find_ours(None, container, address)
+        announced = self._shared.find_ours(None, container, address)
         self._tombstone(announced, now)
         for entry in announced:
             new_entry = replace(entry, version=0, local_subnet=subnet)
@@ -189,16 +270,31 @@ class NameRegistry(NameTable, Gossiper):
         """All entries of all peers, including tombstones."""
         state = self._states.get(ipv6)
         if state is None or state[0] != self.generation:
-            entries = split_families(self._entries.values())[ipv6]
+            entries = split_families(self._shared.entries.values())[ipv6]
             state = self._states[ipv6] = (self.generation, NameGossip(entries, to_unix=self._to_unix))
         return state[1] if state[1].entries else None
 
     # Topology and time
 
+    def set_silent(self, names: frozenset[PeerName]) -> None:
+        """Set the peers that are currently unresponsive."""
+        if names != self.silent:
+            self.silent = names
+            self.generation += 1
+
+    def set_isolated_subnets(self, subnets: Iterable[Cidr]) -> None:
+        """Set the subnets of isolated networks that span all hosts."""
+        wanted = tuple(subnets)
+        if wanted != self._isolated_subnets:
+            self._isolated_subnets = wanted
+            self.generation += 1
+
     def peers_forgotten(self, names: Collection[PeerName], now: float) -> None:
         """Remove the entries of peers that left the topology, but hold them in case they return soon."""
         removed = [
-            entry for entry in self._entries.values() if entry.origin in names and entry.origin != self._us
+            entry
+            for entry in self._shared.entries.values()
+            if entry.origin in names and entry.origin != self._us
         ]
         if stopped := [entry for entry in removed if entry.origin not in self.silent]:
             self.departed.update(stopped)
@@ -214,7 +310,11 @@ class NameRegistry(NameTable, Gossiper):
     def on_wake(self, now: float) -> None:
         """Repeat recent announcements, add entries of peers that became known, delete old tombstones."""
         if self._repeat_at is not None and now >= self._repeat_at:
-            repeated = [self._entries[identity] for identity in self._unrepeated if identity in self._entries]
+            repeated = [
+                self._shared.entries[identity]
+                for identity in self._unrepeated
+                if identity in self._shared.entries
+            ]
             self._unrepeated.clear()
             self._repeat_at = None
             self._broadcast(repeated)
@@ -227,10 +327,12 @@ class NameRegistry(NameTable, Gossiper):
             self.generation += 1
 
     def _sweep(self, now: float) -> None:
-        tombstones = [entry for entry in self._entries.values() if not entry.is_alive]
+        tombstones = [entry for entry in self._shared.entries.values() if not entry.is_alive]
         old = [entry for entry in tombstones if _is_expired(entry, self._to_unix(now))]
         self._delete(old)
         self._sweep_at = now + TOMBSTONE_LIFE_S if len(old) < len(tombstones) else None
+
+    # Received entries
 
     def _receive(self, data: bytes, now: float, *, ipv6: bool) -> _Received:
         """Apply a message, after correcting what it claims about our own entries."""
@@ -253,9 +355,9 @@ class NameRegistry(NameTable, Gossiper):
     def _merge(self, received: Iterable[NameEntry], now: float) -> list[NameEntry]:
         """Store and return the entries that are new."""
         new_entries = [
-            entry for entry in find_newer(self._entries, received) if not self._is_swept(entry, now)
+            entry for entry in find_newer(self._shared.entries, received) if not self._is_swept(entry, now)
         ]
-        if len(self._entries) + len(new_entries) > MAX_ENTRIES:
+        if len(self._shared.entries) + len(new_entries) > MAX_ENTRIES:
             raise RemoteProtocolError(
                 f"nameserver gossip with {len(new_entries)} new names exceeds the size limit"
             )
@@ -279,7 +381,7 @@ class NameRegistry(NameTable, Gossiper):
 
         A wrong state comes from a previous run. An echo of our own state is returned unchanged.
         """
-        ours = self._entries.get(claimed.identity)
+        ours = self._shared.entries.get(claimed.identity)
         if ours is None:
             return claimed.tombstoned(self._to_unix(now)) if claimed.is_alive else claimed
         is_newer = claimed.version > ours.version
@@ -292,12 +394,20 @@ class NameRegistry(NameTable, Gossiper):
         Peers sweep at different times. If they accepted each other's old tombstones, none would ever
         disappear.
         """
-        return entry.identity not in self._entries and _is_expired(entry, self._to_unix(now))
+        return entry.identity not in self._shared.entries and _is_expired(entry, self._to_unix(now))
+
+    # Storage and announcements
 
     def _store(self, entries: Collection[NameEntry], now: float) -> None:
-        self._put(entries)
+        if self._shared.put(entries):
+            self.generation += 1
         if self._sweep_at is None and not all(entry.is_alive for entry in entries):
             self._sweep_at = now + TOMBSTONE_LIFE_S
+
+    def _delete(self, entries: Collection[NameEntry]) -> None:
+        if entries:
+            self._shared.delete(entries)
+            self.generation += 1
 
     def _announce(self, changed: Collection[NameEntry], now: float) -> None:
         """Announce changes of our own entries, now and again shortly after."""
