@@ -223,7 +223,7 @@ PURE = (
     "weave_cli.router.ipam.free_space",
     "weave_cli.router.ipam.interfaces",
     "weave_cli.router.ipam.lease_messages",
-    "weave_cli.router.ipam.lease_peer",
+    "weave_cli.router.ipam.lease_rounds",
     "weave_cli.router.ipam.lease_table",
     "weave_cli.router.ipam.lease_voters",
     "weave_cli.router.ipam.lease_watcher",

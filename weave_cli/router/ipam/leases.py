@@ -1,6 +1,6 @@
 """Keeps the lease of this host, if it is ephemeral, and tells the allocator when it may allocate. No I/O.
 
-Each lease is a Paxos register, whose rounds lease_peer.py runs. lease_voters.py chooses the voters, and
+Each lease is a Paxos register, whose rounds lease_rounds.py runs. lease_voters.py chooses the voters, and
 lease_watcher.py takes over from other hosts whose leases expire.
 
 Invariant: a host stops allocating before its ranges are taken over, and they go to exactly one heir. It
@@ -22,10 +22,11 @@ from weave_cli.net.addresses import Range
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.ipam.interfaces import LeaseListener
 from weave_cli.router.ipam.lease_messages import MAX_ROUND, Ballot, Lease
-from weave_cli.router.ipam.lease_peer import TICK_S, LeasePeer, Round
-from weave_cli.router.ipam.lease_table import LeaseStore, renewal_gap_s
+from weave_cli.router.ipam.lease_rounds import TICK_S, LeaseRounds, Round
+from weave_cli.router.ipam.lease_table import LeaseStore, LeaseTable, renewal_gap_s
 from weave_cli.router.ipam.lease_voters import VoterChoice
 from weave_cli.router.ipam.lease_watcher import VERSION_JUMP, LeaseWatcher
+from weave_cli.router.mesh.gossip import Gossiper, Latest
 
 log = logging.getLogger(__name__)
 
@@ -60,7 +61,7 @@ class LeaseView:
     has_majority: bool
 
 
-class Leases(LeasePeer):
+class Leases(Gossiper):
     """Renews this host's lease, and runs the timer for all leases. Implements the allocator's LeaseGuard."""
 
     def __init__(
@@ -81,10 +82,24 @@ class Leases(LeasePeer):
         seconds: this host's lease; 0 if it is permanent. is_reachable: a peer is known and responds.
         is_refused: it is running, but cannot connect. uptime: the steady clock, from which `now` comes too.
         """
-        super().__init__(name, allocator, store, uptime, is_reachable)
+        self._us = name
+        self._allocator = allocator
+        self._uptime = uptime
+        self._table = LeaseTable(name, store, uptime, lambda: allocator.ring, is_reachable)
+        self._rounds = LeaseRounds(self, allocator, self._table, uptime)
+        self._is_leaving = False
         self._seconds = seconds
-        self._voters = VoterChoice(name, self.table, is_reachable)
-        self._watcher = LeaseWatcher(self, listener, is_known=is_known, is_refused=is_refused)
+        self._voters = VoterChoice(name, self._table, is_reachable)
+        self._watcher = LeaseWatcher(
+            self._rounds,
+            self._table,
+            allocator,
+            listener,
+            uptime=uptime,
+            is_known=is_known,
+            is_reachable=is_reachable,
+            is_refused=is_refused,
+        )
         self.listener = listener
         self.was_ephemeral = self.is_ephemeral
         self._started_at = uptime()
@@ -107,7 +122,7 @@ class Leases(LeasePeer):
 
         After a launch without `--ephemeral`, it remains so until the voters have accepted the withdrawal.
         """
-        record = self.table.records.get(self.us)
+        record = self._table.records.get(self._us)
         return self._seconds > 0 or (record is not None and not record.is_closed)
 
     def may_allocate(self) -> bool:
@@ -116,7 +131,7 @@ class Leases(LeasePeer):
     def refusal(self) -> str | None:
         if self._read_state() is not _State.LAPSED:
             return None
-        awaited = map(self.allocator.name_of, self._voters.list_awaited(self._own_lease()))
+        awaited = map(self._allocator.name_of, self._voters.list_awaited(self._own_lease()))
         return (
             "this ephemeral host has lost contact with the majority, which may take over its addresses:"
             f" waiting for {', '.join(sorted(awaited))}"
@@ -131,66 +146,76 @@ class Leases(LeasePeer):
 
     def ring_replaced(self, now: float) -> None:
         """Start like a new host: the voters and changes of all leases belong to the former ring."""
-        for host, record in list(self.table.records.items()):
-            if host == self.us:  # the higher ballot overrides copies that are still in transit
-                self.table.accept(host, Ballot(min(record.promised.round + 1, MAX_ROUND), host), Lease())
+        for host, record in list(self._table.records.items()):
+            if host == self._us:  # the higher ballot overrides copies that are still in transit
+                self._table.accept(host, Ballot(min(record.promised.round + 1, MAX_ROUND), host), Lease())
             else:
-                self.table.delete(host)
-        self.rounds.clear()
-        self.manual_removals.clear()
-        self._void_renewals()
-        self._started_at = self.uptime()
+                self._table.delete(host)
+        self._rounds.open.clear()
+        self._rounds.manual_removals.clear()
+        self.void_renewals()
+        self._started_at = self._uptime()
         self._announce_until = self._started_at + _ANNOUNCE_S
         self.wake(now)
 
     def leave(self, now: float) -> None:
-        self.is_leaving = True
+        self._is_leaving = True
         self.wake(now)
 
     def remove(self, host: PeerName, now: float) -> bool:
-        return self._watcher.remove(host, now)
+        if is_started := self._watcher.remove(host, now):
+            self.wake(now)
+        return is_started
 
     # State
 
     @property
     def is_busy(self) -> bool:
         """Whether the voters have yet to accept `leave` or `remove`."""
-        return bool(self.manual_removals) or (self.is_leaving and self.is_ephemeral)
+        return bool(self._rounds.manual_removals) or (self._is_leaving and self.is_ephemeral)
 
     def hosts(self) -> set[PeerName]:
         """The other ephemeral hosts that have not been removed."""
-        records = self.table.records.items()
-        return {host for host, record in records if host != self.us and record.is_member}
+        records = self._table.records.items()
+        return {host for host, record in records if host != self._us and record.is_member}
 
     def is_removed(self, host: PeerName) -> bool:
-        return host != self.us and host in self.table.records and self.table.records[host].is_closed
+        return host != self._us and host in self._table.records and self._table.records[host].is_closed
 
     def view(self) -> list[LeaseView]:
-        sees_majority = self.table.sees_majority()
+        sees_majority = self._table.sees_majority()
         views = []
-        for host, record in sorted(self.table.records.items()):
+        for host, record in sorted(self._table.records.items()):
             seconds = record.lease.seconds
-            if record.is_closed or not (seconds or host == self.us):
+            if record.is_closed or not (seconds or host == self._us):
                 continue
-            if host == self.us:
+            if host == self._us:
                 remaining_s = seconds
                 has_majority = self._read_state() is not _State.LAPSED
             else:
-                remaining_s = max(0, int(record.remaining_s(self.uptime())))
-                has_majority = sees_majority and self.table.has_quorum(host)
+                remaining_s = max(0, int(record.remaining_s(self._uptime())))
+                has_majority = sees_majority and self._table.has_quorum(host)
             views.append(LeaseView(host, seconds, remaining_s, has_majority))
         return views
 
-    # Timers
+    # The channel
+
+    def on_broadcast(self, source: PeerName, data: bytes, now: float) -> Latest:
+        return self._rounds.on_request(source, data, now)
+
+    def on_unicast(self, source: PeerName, data: bytes, now: float) -> None:
+        self._rounds.on_response(source, data, now)
 
     def complete_state(self, now: float) -> None:
         """A new neighbour needs our state. There is none to return: it learns the lease from renewals."""
         if self.is_ephemeral:
-            self._announce_until = self.uptime() + _ANNOUNCE_S
+            self._announce_until = self._uptime() + _ANNOUNCE_S
             self.wake(now)
 
     def periodic_state(self, neighbour: PeerName, now: float) -> None:
         return None
+
+    # Timers
 
     def wake(self, now: float) -> None:
         self._wake_at = now
@@ -201,17 +226,17 @@ class Leases(LeasePeer):
     def on_wake(self, now: float) -> None:
         if self._wake_at is None or now < self._wake_at:
             return
-        is_active = self.is_ephemeral or self.rounds or self.manual_removals or self.hosts()
+        is_active = self.is_ephemeral or self._rounds.open or self._rounds.manual_removals or self.hosts()
         self._wake_at = now + TICK_S if is_active else None
         self._renew(now)
-        owners = self.table.owners()
-        self._watcher.check_all(owners, now)
+        owners = self._table.owners()
+        self._watcher.check_all(owners, now, is_leaving=self._is_leaving)
         self._request_share(owners)
 
     # Renewals
 
     def _own_lease(self) -> Lease:
-        record = self.table.records.get(self.us)
+        record = self._table.records.get(self._us)
         return Lease() if record is None else record.lease
 
     def _read_state(self) -> _State:
@@ -219,24 +244,24 @@ class Leases(LeasePeer):
             return _State.NONE
         lease = self._own_lease()
         if self._is_renewed():
-            return _State.CHANGING if self.table.is_pending(lease) else _State.VALID
-        is_starting = self.uptime() < self._started_at + _START_S or self.allocator.ring.is_empty
+            return _State.CHANGING if self._table.is_pending(lease) else _State.VALID
+        is_starting = self._uptime() < self._started_at + _START_S or self._allocator.ring.is_empty
         if is_starting or not self._voters.list_awaited(lease):  # a takeover needs another voter
             return _State.UNCONFIRMED
         return _State.LAPSED
 
     def _is_renewed(self) -> bool:
-        return self.uptime() < self._valid_until and bool(self._own_lease().voters)
+        return self._uptime() < self._valid_until and bool(self._own_lease().voters)
 
     def _renew(self, now: float) -> None:
-        current = self.rounds.get(self.us)
+        current = self._rounds.open.get(self._us)
         if current is None and not self.is_ephemeral:
             return
         self.was_ephemeral |= self.is_ephemeral
         if current is None or (current.is_chosen and self._needs_new_lease(current.lease)):
-            self.begin(self.us, now)
+            self._rounds.begin(self._us, now)
         elif self._needs_votes(current):
-            self.resend(self.us, now)
+            self._rounds.resend(self._us, now)
         if self._read_state() is _State.LAPSED:
             if not self._has_logged_lapse:
                 log.warning("address allocation is blocked: %s", self.refusal())
@@ -245,7 +270,7 @@ class Leases(LeasePeer):
 
     def _needs_votes(self, current: Round) -> bool:
         """Whether our own lease has yet to be chosen, renewed, or announced to a new neighbour."""
-        uptime = self.uptime()
+        uptime = self._uptime()
         renewed_at = self._valid_until - current.lease.seconds / 2
         is_renewal_due = uptime >= renewed_at + renewal_gap_s(current.lease)
         is_announcing = uptime < self._announce_until
@@ -256,47 +281,48 @@ class Leases(LeasePeer):
         return is_outdated or bool(self._space_requests)
 
     def _plan_next_lease(self, lease: Lease, *, is_known_chosen: bool) -> Lease:
-        is_announcing = self.uptime() < self._announce_until
+        is_announcing = self._uptime() < self._announce_until
         planned = self._voters.plan(lease, is_known_chosen=is_known_chosen, expects_offers=is_announcing)
-        return replace(planned, seconds=0 if self.is_leaving else self._seconds, has_left=self.is_leaving)
+        return replace(planned, seconds=0 if self._is_leaving else self._seconds, has_left=self._is_leaving)
 
     def _request_share(self, owners: set[PeerName]) -> None:
         """Request a share of the range if this host should vote but owns nothing.
 
         Only owners vote: the ring shows when one of them has left.
         """
-        should_vote = self.us in self._own_lease().voters if self.is_ephemeral else bool(self.hosts())
-        is_due = self.uptime() > self._share_requested_at + _SHARE_GAP_S
-        if should_vote and is_due and owners and self.us not in owners:
-            self._share_requested_at = self.uptime()
-            self.allocator.request_share()
+        should_vote = self._us in self._own_lease().voters if self.is_ephemeral else bool(self.hosts())
+        is_due = self._uptime() > self._share_requested_at + _SHARE_GAP_S
+        if should_vote and is_due and owners and self._us not in owners:
+            self._share_requested_at = self._uptime()
+            self._allocator.request_share()
 
-    # Calls from LeasePeer
+    # RoundOwner
 
-    def _propose(self, host: PeerName, current: Round, now: float) -> Lease:
+    def propose(self, host: PeerName, current: Round, now: float) -> Lease:
         lease = replace(current.lease, change=None)
-        if host != self.us:
+        if host != self._us:
             return self._watcher.plan_takeover(host, lease)
         lease = self._plan_next_lease(lease, is_known_chosen=current.accepted == self._chosen_ballot)
         requests = list(self._space_requests)
         self._space_requests = {}
-        if self.is_leaving:
-            return replace(lease, change=self.allocator.plan_handover(VERSION_JUMP))
-        return replace(lease, change=self.allocator.plan_grants(requests, VERSION_JUMP, now))
+        if self._is_leaving:
+            return replace(lease, change=self._allocator.plan_handover(VERSION_JUMP))
+        return replace(lease, change=self._allocator.plan_grants(requests, VERSION_JUMP, now))
 
-    def _on_vote_offered(self, voter: PeerName, now: float) -> None:
+    def on_vote_offered(self, voter: PeerName, now: float) -> None:
         if voter not in self._voters.offers:
             self._voters.offers.add(voter)
             self.wake(now)
 
-    def _void_renewals(self) -> None:
+    def void_renewals(self) -> None:
         self._valid_until = float("-inf")
 
-    def _on_chosen(self, host: PeerName, current: Round, sent_at: float, now: float) -> None:
-        if host == self.us:
+    def on_chosen(self, host: PeerName, current: Round, sent_at: float, now: float) -> None:
+        if host == self._us:
             self._on_renewed(current, sent_at, now)
         else:
-            self._watcher.end_takeover(host, current.lease, now)
+            self._watcher.end_takeover(host, current.lease)
+            self.wake(now)
 
     def _on_renewed(self, current: Round, sent_at: float, now: float) -> None:
         """A quorum has accepted our own lease, for the first time in this round or once more."""
@@ -305,16 +331,16 @@ class Leases(LeasePeer):
         current.is_chosen = True
         self._chosen_ballot = current.ballot
         if is_new_lease:  # it may be shorter than the previous one
-            self._void_renewals()
+            self.void_renewals()
         self._valid_until = max(self._valid_until, sent_at + current.lease.seconds / 2)
-        if not current.lease.seconds and (self.is_leaving or not self._seconds):
+        if not current.lease.seconds and (self._is_leaving or not self._seconds):
             self._close_own_lease()
         if self._has_logged_lapse and self._read_state() is not _State.LAPSED:
             log.info("a majority is reachable again: allocating addresses")
             self._has_logged_lapse = False
         has_returned = self.may_allocate() and not was_renewed
         if is_new_lease or has_returned:
-            self.allocator.resume(now)
+            self._allocator.resume(now)
             self.wake(now)
         if has_returned:
             self.listener.on_rejoined()
@@ -322,5 +348,5 @@ class Leases(LeasePeer):
     def _close_own_lease(self) -> None:
         """The voters have accepted that this host has left, or has become permanent."""
         self._seconds = 0
-        del self.rounds[self.us]
-        self.table.close(self.us)
+        del self._rounds.open[self._us]
+        self._table.close(self._us)
