@@ -48,7 +48,7 @@ def measure(hosts: int, networks: int) -> Figures:
         peer.allocator.set_network_parts((subnet.network for subnet in subnets), mesh.now)
     mesh.wait(600)
     cpu_s = time.process_time() - began
-    state = peers[0].allocator.encode_state(mesh.now)
+    state = peers[0].allocator.sender.encode_state(mesh.now)
     began = time.process_time()
     for peer in peers:
         peer.allocator.on_gossip(state, mesh.now)

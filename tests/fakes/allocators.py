@@ -18,8 +18,9 @@ from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import ANONYMOUS_OWNER, PeerName
 from weave_cli.net.addresses import Cidr, Range, parse_cidr
 from weave_cli.net.ipam_init import IpamInit
-from weave_cli.router.ipam.address_pool import OwnedAddresses, SavedState
+from weave_cli.router.ipam.address_pool import AddressPool, OwnedAddresses, SavedState
 from weave_cli.router.ipam.allocator import Allocator
+from weave_cli.router.ipam.election import Election, NodeId
 from weave_cli.router.ipam.operations import Cancelled, PendingAllocation, PendingClaim, Refused, Succeeded
 from weave_cli.router.ipam.ring import Ring
 from weave_cli.router.mesh.gossip import GossipData
@@ -125,20 +126,19 @@ class FakePeer:
 
     def make_allocator(self, saved: SavedState, journal: FakeJournal) -> Allocator:
         return Allocator(
-            name=self.name,
-            uid=self.mesh.rng.randrange(1, 1 << 32),
+            AddressPool(self.name, self.mesh.range.network, journal, saved),
+            Election(
+                NodeId(self.name, self.mesh.rng.randrange(1, 1 << 32)),
+                self.setup,
+                list_targets=tuple,
+                count_hosts=len,
+                count_voters=lambda: 0,
+            ),
             nickname=f"host{self.number}",
-            whole=self.mesh.range.network,
             default_subnet=self.mesh.range,
-            setup=self.setup,
-            journal=journal,
-            saved=saved,
             directory=self,
             rng=self.mesh.rng,
             refusal=lambda: None,
-            list_targets=tuple,
-            count_hosts=len,
-            count_voters=lambda: 0,
             build_parts=build_stand_ins,
         )
 

@@ -40,7 +40,9 @@ from weave_cli.router.dns.reporting import report_names
 from weave_cli.router.dns.service import NameRecordService
 from weave_cli.router.http.discovery_server import DiscoveryServer
 from weave_cli.router.http.server import ApiServer
+from weave_cli.router.ipam.address_pool import AddressPool
 from weave_cli.router.ipam.allocator import Allocator
+from weave_cli.router.ipam.election import Election, NodeId
 from weave_cli.router.ipam.journal import SqliteJournal
 from weave_cli.router.ipam.reporting import report_addresses
 from weave_cli.router.ipam.service import AllocatorService
@@ -166,18 +168,17 @@ class ApiRouter:
         """The error that exposing an address fails with."""
         self.node = make_node(US, nickname="host1", uid=14426972436058449871, short_id=1731, now=self.clock())
         self.allocator = Allocator(
-            name=US,
-            uid=14426972436058449871,
+            AddressPool(US, _RANGE.network, self.journal, self.journal.load()),
+            Election(
+                NodeId(US, 14426972436058449871),
+                setup or IpamInit(),
+                list_targets=tuple,
+                count_hosts=len,
+                count_voters=lambda: 0,
+            ),
             nickname="host1",
-            whole=_RANGE.network,
             default_subnet=_RANGE,
-            setup=setup or IpamInit(),
-            journal=self.journal,
-            saved=self.journal.load(),
             refusal=lambda: None,
-            list_targets=tuple,
-            count_hosts=len,
-            count_voters=lambda: 0,
             build_parts=build_stand_ins,
             directory=self.node,
             rng=random.Random(2),

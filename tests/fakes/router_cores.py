@@ -22,7 +22,9 @@ from weave_cli.net.addresses import Cidr, parse_cidr
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.dns.registry.registry import CHANNEL as NAMES
 from weave_cli.router.dns.registry.registry import NameRegistry
+from weave_cli.router.ipam.address_pool import AddressPool
 from weave_cli.router.ipam.allocator import Allocator
+from weave_cli.router.ipam.election import Election, NodeId
 from weave_cli.router.ipam.founding import CHANNEL as FOUNDING
 from weave_cli.router.ipam.founding import Founding
 from weave_cli.router.ipam.merge_messages import CHANNEL as MERGING
@@ -185,7 +187,7 @@ class RouterNetwork(FakeNetwork):
         self._process_outcomes(number)
 
     def _on_forgotten(self, number: int, names: frozenset[PeerName]) -> None:
-        self.cores[number].allocator.peers_forgotten(names)
+        self.cores[number].allocator.peers.forget(names)
         self.cores[number].registry.peers_forgotten(names, self.time_at(number))
 
     def _build(self, station: Station) -> None:
@@ -194,20 +196,19 @@ class RouterNetwork(FakeNetwork):
             self.hosts[number] = Host(number, RouterDisk(station.name), self.make_setup(number))
         host = self.hosts[number]
         allocator = Allocator(
-            name=station.name,
-            uid=station.uid,
+            AddressPool(station.name, self.whole.network, host.disk, host.disk.load(host.disk.copy())),
+            Election(
+                NodeId(station.name, station.uid),
+                host.setup,
+                list_targets=node.direct.texts,
+                count_hosts=node.count_hosts,
+                count_voters=lambda: founding.count_voters(),
+            ),
             nickname=f"host{number}",
-            whole=self.whole.network,
             default_subnet=self.whole,
-            setup=host.setup,
-            journal=host.disk,
-            saved=host.disk.load(host.disk.copy()),
             directory=node,
             rng=random.Random(self.rng.random()),
             refusal=lambda: None,
-            list_targets=node.direct.texts,
-            count_hosts=node.count_hosts,
-            count_voters=lambda: founding.count_voters(),
             build_parts=build_stand_ins,
         )
         founding = Founding(

@@ -48,4 +48,4 @@ def check(data: bytes) -> None:
     peer.allocator.on_wake(mesh.now + 60)
     while peer.allocator.next_event():
         pass
-    decode_state(peer.allocator.encode_state(mesh.now))
+    decode_state(peer.allocator.sender.encode_state(mesh.now))

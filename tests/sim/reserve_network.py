@@ -34,7 +34,7 @@ class ReserveNetwork(LeaseNetwork):
 
     def create(self, name: str, *, on: int = 1, prefix_len: int = 24) -> Cidr:
         """Create a network, and wait for its reserves."""
-        available = self.cores[on].allocator.list_available()
+        available = self.cores[on].allocator.peers.list_available()
         self.subnets.append(next(find_free_parts(self.whole, prefix_len, name, self.subnets, available)))
         for number in self.running():
             self._define_networks(number)

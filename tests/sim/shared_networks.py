@@ -98,6 +98,7 @@ class Router(assembly.Router):
         )
         cores = _replace(
             ipam,
+            AddressPool=core.allocator.pool,
             Founding=core.founding,
             Merging=core.merging,
             Reserves=core.allocator.reserves,
@@ -116,7 +117,7 @@ class Router(assembly.Router):
         if host.is_old:
             self.shared.monitor.arbiter.update = lambda now: False
 
-    def _reuse_allocator(self, *, build_parts, **_):
+    def _reuse_allocator(self, *_, build_parts, **__):
         build_parts(self.allocator)
         return self.allocator
 

@@ -127,7 +127,7 @@ def test_host_whose_connection_never_worked_neither_counts_nor_owns() -> None:
     network.stop(2)
     network.run(1)
     check_one_ring(network)
-    assert not network.cores[1].allocator.other_owners()
+    assert not network.cores[1].allocator.peers.other_owners()
 
 
 @pytest.mark.parametrize("targets", [[(), (1, 3), (1, 2)], [(), (1,), (2,), (3,)], [(), (), (1, 2)]])

@@ -184,7 +184,7 @@ def test_leader_asks_an_owner_that_it_learns_of_from_a_promise() -> None:
     leader = network.cores[3].allocator
     with patch.object(leader, "on_broadcast", return_value=None):
         part = max(leader.ring.owned_by(peer_name(4)), key=lambda part: part.size)
-        network.cores[5].allocator.ask_for_space(peer_name(4), part)
+        network.cores[5].allocator.sender.ask_for_space(peer_name(4), part)
         network.drain(network.stations[5])
         assert network.run_until(lambda: 5 in network.owners(5), 1)
         assert network.allocates(5)

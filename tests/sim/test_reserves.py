@@ -206,7 +206,7 @@ def test_silent_host_is_named_and_gets_no_new_subnets() -> None:
     network = ReserveNetwork(1, "pp")
     shop = network.create("shop")
     allocator = network.cores[2].allocator
-    allocator.silent = frozenset({peer_name(1)})
+    allocator.peers.silent = frozenset({peer_name(1)})
     assert allocator.list_unreachable_owners(shop) == []
     assert allocator.list_unreachable_owners(Cidr(shop.address + 5, 32)) == ["host1"]
     assert all(network.starts(2, shop) for _ in range(12))

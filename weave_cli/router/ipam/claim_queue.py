@@ -114,7 +114,7 @@ class ClaimQueue:
             return self._refuse_owned_by_peer(claim, owner)
         claim.asked = owner
         claim.denied_by = None
-        if self._messenger.ask_for_space(owner, single_address(claim.cidr.address)):
+        if self._messenger.sender.ask_for_space(owner, single_address(claim.cidr.address)):
             claim.unreachable_attempts = 0
             return False
         if claim.is_in_use:
@@ -144,7 +144,7 @@ class ClaimQueue:
         return True
 
     def _refuse_owned_by_peer(self, claim: PendingClaim, owner: PeerName, detail: str = "") -> bool:
-        text = f"is owned by other peer {self._messenger.label(owner)}{detail}"
+        text = f"is owned by other peer {self._messenger.peers.label(owner)}{detail}"
         return self._refuse(claim, text, Reason.OWNED_BY_PEER)
 
     def _refuse_in_use(self, claim: PendingClaim, holder: str) -> bool:

@@ -172,6 +172,11 @@ class Election:
         return not self._setup.is_observer
 
     @property
+    def seeds(self) -> Sequence[PeerName]:
+        """The peers that divide the range without an election, if the operator has named them."""
+        return self._setup.seeds
+
+    @property
     def quorum(self) -> int:
         """The number of votes that a decision needs; 0 until this peer has proposed."""
         return self._consensus.quorum if self._consensus else 0

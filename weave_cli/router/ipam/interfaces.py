@@ -2,37 +2,36 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Set
+from collections.abc import Mapping, Set
 from typing import Protocol
 
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr, Range
 from weave_cli.router.ipam.reserve_policy import Demand
 from weave_cli.router.ipam.ring import Ring
+from weave_cli.router.ipam.ring_peers import RingPeers
+from weave_cli.router.ipam.ring_sender import RingSender
 
 
 class Messenger(Protocol):
-    """The view that operations and space requests have of ring_peer.py, which talks to other hosts."""
+    """The view that operations and space requests have of the allocator."""
 
     lease: LeaseGuard
+    peers: RingPeers
+    sender: RingSender
 
     @property
     def is_waiting_for_peer(self) -> bool: ...
     def may_allocate(self) -> bool: ...
-    def is_reachable(self, peer: PeerName) -> bool: ...
-    def label(self, peer: PeerName) -> str: ...
     def begin_election(self, now: float) -> None: ...
-    def ask_for_space(self, owner: PeerName, wanted: Range) -> bool: ...
-    def respond(self, requester: PeerName, denied: Iterable[Range], now: float) -> None: ...
-    def broadcast_state(self) -> None: ...
 
 
 class LeaseGuard(Protocol):
     """The allocator's view of leases.py. While a host is ephemeral, voters decide who gets its addresses."""
 
     listener: LeaseListener
+    #: Whether this host has been ephemeral since the router started. If so, it rejoins by itself.
     was_ephemeral: bool
-    """Whether this host has been ephemeral since the router started. If so, it rejoins by itself."""
 
     @property
     def is_ephemeral(self) -> bool: ...

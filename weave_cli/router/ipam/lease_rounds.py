@@ -208,9 +208,11 @@ class LeaseRounds:
             if current.lease.change is not None and self._table.is_pending(current.lease):
                 try:
                     self._allocator.merge(current.lease.change, now)
-                    self._allocator.broadcast_state()
+                    self._allocator.sender.broadcast_state()
                 except RemoteProtocolError as error:
-                    log.warning("invalid change in the lease of %s: %s", self._allocator.label(host), error)
+                    log.warning(
+                        "invalid change in the lease of %s: %s", self._allocator.peers.label(host), error
+                    )
                     del self.open[host]
                     return
             self._owner.on_chosen(host, current, sent_at, now)

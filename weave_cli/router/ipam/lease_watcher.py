@@ -67,11 +67,13 @@ class LeaseWatcher:
             return False
         lease = table.records[host].lease
         missing = table.select_voting(lease.voters | lease.former) - table.list_reachable(lease)
-        permanent = [self._allocator.name_of(voter) for voter in missing if not table.is_ephemeral(voter)]
+        permanent = [
+            self._allocator.peers.name_of(voter) for voter in missing if not table.is_ephemeral(voter)
+        ]
         if permanent and not table.has_quorum(host):
             raise RouterError(
-                f"{self._allocator.label(host)} is ephemeral, and unreachable hosts may have taken over its"
-                f" addresses: first connect or remove {', '.join(sorted(permanent))}"
+                f"{self._allocator.peers.label(host)} is ephemeral, and unreachable hosts may have taken"
+                f" over its addresses: first connect or remove {', '.join(sorted(permanent))}"
             )
         self._rounds.manual_removals.add(host)
         self._rounds.begin(host, now)
@@ -143,5 +145,7 @@ class LeaseWatcher:
             return replace(lease, seconds=0, has_left=True, change=change)
         if change is None or not lease.seconds:
             return lease
-        log.warning("ephemeral host %s has expired: taking over its addresses", self._allocator.label(host))
+        log.warning(
+            "ephemeral host %s has expired: taking over its addresses", self._allocator.peers.label(host)
+        )
         return replace(lease, change=change)

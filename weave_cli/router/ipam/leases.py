@@ -131,7 +131,7 @@ class Leases(Gossiper):
     def refusal(self) -> str | None:
         if self._read_state() is not _State.LAPSED:
             return None
-        awaited = map(self._allocator.name_of, self._voters.list_awaited(self._own_lease()))
+        awaited = map(self._allocator.peers.name_of, self._voters.list_awaited(self._own_lease()))
         return (
             "this ephemeral host has lost contact with the majority, which may take over its addresses:"
             f" waiting for {', '.join(sorted(awaited))}"

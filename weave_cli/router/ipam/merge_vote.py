@@ -150,7 +150,7 @@ class MergeVote:
             case Kind.PROMISE:
                 self._send([source], Kind.ABORT, message.round)
             case Kind.REFUSE if current and current.number == message.round:
-                log.info("%s keeps this mesh's division of the range", self._allocator.label(source))
+                log.info("%s keeps this mesh's division of the range", self._allocator.peers.label(source))
                 self.abort(now)
             case Kind.ABORT if self._promise == (source, message.round):
                 self._release(now)
@@ -161,7 +161,7 @@ class MergeVote:
         """Enforce the deadline, or repeat the promise."""
         if self._round and now >= self._round.deadline:
             self.abort(now)
-        if self._promise and self._promise.leader in self._allocator.other_owners():
+        if self._promise and self._promise.leader in self._allocator.peers.other_owners():
             self._send([self._promise.leader], Kind.PROMISE, self._promise.round)
         elif self._promise:  # the leader was reset or removed
             self._release(now)
@@ -207,7 +207,7 @@ class MergeVote:
         self._advance(self._round, now)
 
     def _advance(self, current: _Round, now: float) -> None:
-        missing = self._allocator.other_owners() - current.other.members - current.promised
+        missing = self._allocator.peers.other_owners() - current.other.members - current.promised
         if not (self._allocator.is_unused() and self.is_outranked(current.other)):
             self.abort(now)
         elif missing:

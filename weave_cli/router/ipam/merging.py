@@ -226,11 +226,11 @@ class Merging(Gossiper):
         """Join like a new host: this one reaches no owner, and they may have given up the ring without it."""
         if self._orphaned_at is None:
             self._orphaned_at = now
-        have_moved = not other.members.isdisjoint(self._allocator.other_owners())
+        have_moved = not other.members.isdisjoint(self._allocator.peers.other_owners())
         is_due = have_moved or (other.is_offered and now >= self._orphaned_at + _ORPHAN_S)
         if is_due and self._vote.is_outranked(other) and self._vote.is_bystander():
             self._vote.adopt(other, now)
-            self._allocator.broadcast_state()  # neighbours with the former ring reconnect, and follow
+            self._allocator.sender.broadcast_state()  # neighbours with the former ring reconnect, and follow
 
     def _on_sighting(self, other: OtherMesh, now: float) -> None:
         """Handle any host's connection to another mesh."""
@@ -240,7 +240,7 @@ class Merging(Gossiper):
         used = self._allocator.ring.count_used().get(self._us)
         if used != self._announced_use:  # otherwise the count would wait for the periodic gossip
             self._announced_use = used
-            self._allocator.broadcast_state()
+            self._allocator.sender.broadcast_state()
         if self._us in other.ring.owners():  # that mesh must not wait for this host's vote
             self._vote.announce()
         if self.is_voting:

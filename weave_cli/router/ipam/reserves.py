@@ -111,7 +111,7 @@ class Reserves:
             free = self._pool.count_free(self._areas[subnet])
             minimum = size_reserve(subnet, hosts).minimum
             donors = self._find_donors(subnet, minimum) if free < minimum else {}
-            is_refilling = any(map(self._allocator.is_reachable, donors.keys() - self._slow))
+            is_refilling = any(map(self._allocator.peers.is_reachable, donors.keys() - self._slow))
             views[subnet] = ReserveView(free=free, minimum=minimum, is_refilling=is_refilling)
         return views
 
@@ -137,7 +137,7 @@ class Reserves:
         self, requester: PeerName, window: Range, demands: Mapping[Cidr, Demand], now: float
     ) -> None:
         if self._pool.ring.owner_of(window.end - 1) == requester:  # granted, but our response was lost
-            self._allocator.respond(requester, [], now)
+            self._allocator.sender.respond(requester, [], now)
             return
         self._received[requester] = demands
         if self._grant_at is None:
@@ -237,7 +237,7 @@ class Reserves:
         def rank(peer: PeerName) -> tuple[bool, int]:
             return peer not in self._slow, donors[peer].max_free
 
-        return max(filter(self._allocator.is_reachable, donors), key=rank, default=None)
+        return max(filter(self._allocator.peers.is_reachable, donors), key=rank, default=None)
 
     def _request(self, donor: PeerName, demands: Mapping[Cidr, Demand], now: float) -> None:
         subnet, demand = next(iter(demands.items()))
@@ -252,7 +252,7 @@ class Reserves:
         # Older routers grant up to half of the window. It has at least two addresses, because a request for
         # a single one would take it from a stopped container.
         window = Range(part.end - max(2, min(part.size, 2 * demand.size)), part.end)
-        if self._allocator.ask_for_reserves(donor, window, demands):
+        if self._allocator.sender.ask_for_reserves(donor, window, demands):
             free = self._pool.count_free([window])
             self._requests[donor] = _Request(demands, window, now + _RESPONSE_S, free)
 
@@ -266,7 +266,7 @@ class Reserves:
         hosts = self._count_hosts()
         denials: dict[PeerName, list[Range]] = {}
         has_granted = False
-        for requester in filter(self._allocator.is_reachable, received):
+        for requester in filter(self._allocator.peers.is_reachable, received):
             denials[requester] = []
             for subnet, demand in received[requester].items():
                 parts = self._choose_grant(subnet, demand, hosts)
@@ -277,9 +277,9 @@ class Reserves:
                     denials[requester].append(subnet.network)
         if has_granted:
             self._pool.count_and_save()
-            self._allocator.broadcast_state()
+            self._allocator.sender.broadcast_state()
         for requester, denied in denials.items():
-            self._allocator.respond(requester, denied, now)
+            self._allocator.sender.respond(requester, denied, now)
 
     def _choose_grant(self, subnet: Cidr, demand: Demand, hosts: int) -> list[Range]:
         if len(self._pool.ring.entries) >= MAX_RING_ENTRIES:
@@ -300,4 +300,4 @@ class Reserves:
         return self._pool.has_ring and not self._is_observer and not self._allocator.lease.is_ephemeral
 
     def _count_hosts(self) -> int:
-        return max(self._count_peers(), len(self._allocator.other_owners()) + 1)
+        return max(self._count_peers(), len(self._allocator.peers.other_owners()) + 1)

@@ -43,7 +43,7 @@ class Requester:
         if subnet in self.unanswered:
             return
         for peer in self._rank_donors(subnet):
-            if self._messenger.ask_for_space(peer, self._pool.narrow(subnet.network)):
+            if self._messenger.sender.ask_for_space(peer, self._pool.narrow(subnet.network)):
                 self.unanswered.add(subnet)
                 self._asked[subnet].add(peer)
                 return
@@ -61,7 +61,7 @@ class Requester:
     def _rank_donors(self, subnet: Cidr) -> list[PeerName]:
         """The peers that were not asked yet, in random order, weighted by their numbers of free addresses."""
         pool = self._pool
-        is_reachable = self._messenger.is_reachable
+        is_reachable = self._messenger.peers.is_reachable
         wanted = pool.narrow(subnet.network)
         donors = pool.ring.donors_for(wanted, pool.us)
         if subnet in self._in_second_round:
@@ -86,17 +86,17 @@ class Donor:
         messenger = self._messenger
         part = self._pool.narrow(wanted)  # earlier releases ignore `--ip-range`
         if self._has_only_fixed(part) and (is_for_reserve or not self._is_repeat(requester, part, now)):
-            messenger.respond(requester, [wanted], now)
+            messenger.sender.respond(requester, [wanted], now)
         elif messenger.lease.is_ephemeral and self._pool.has_free(part):
             # The denial of a single address would mean that it is in use.
             if not messenger.lease.request_grant(part, requester, now) and wanted.size > 1:
-                messenger.respond(requester, [wanted], now)
+                messenger.sender.respond(requester, [wanted], now)
         elif (donation := self._pool.donate(part, requester)) is None:
-            messenger.respond(requester, [wanted], now)
+            messenger.sender.respond(requester, [wanted], now)
         else:
-            log.info("granting %s to %s", donation, messenger.label(requester))
-            messenger.respond(requester, [], now)
-            messenger.broadcast_state()
+            log.info("granting %s to %s", donation, messenger.peers.label(requester))
+            messenger.sender.respond(requester, [], now)
+            messenger.sender.broadcast_state()
 
     def _has_only_fixed(self, wanted: Range) -> bool:
         """Whether only fixed addresses are free in this range. A claim gets its address all the same."""

@@ -13,7 +13,9 @@ from weave_cli.router.context import RouterContext, Subsystem
 from weave_cli.router.datapath.exposures import ExposureManager
 from weave_cli.router.dns.service import NameRecordService
 from weave_cli.router.ipam import founding, lease_messages, merge_messages, messages
+from weave_cli.router.ipam.address_pool import AddressPool
 from weave_cli.router.ipam.allocator import Allocator
+from weave_cli.router.ipam.election import Election, NodeId
 from weave_cli.router.ipam.ephemeral import LeaseEffects
 from weave_cli.router.ipam.founding import Founding
 from weave_cli.router.ipam.journal import SqliteJournal
@@ -88,20 +90,19 @@ class IpamSubsystem(NoIpam):
         if joins_existing_mesh(context.store):
             setup = replace(setup, seeds=(), is_observer=True)
         self.allocator = Allocator(
-            name=context.name,
-            uid=context.uid,
+            AddressPool(context.name, options.address_range.network, journal, journal.load()),
+            Election(
+                NodeId(context.name, context.uid),
+                setup,
+                list_targets=peers.targets.wanted,
+                count_hosts=context.node.count_hosts,
+                count_voters=lambda: self.founding.count_voters(),
+            ),
             nickname=options.nickname,
-            whole=options.address_range.network,
             default_subnet=options.default_subnet,
-            setup=setup,
-            journal=journal,
-            saved=journal.load(),
             directory=context.node,
             rng=random.Random(context.uid + 2),
             refusal=peers.guard.refusal,
-            list_targets=peers.targets.wanted,
-            count_hosts=context.node.count_hosts,
-            count_voters=lambda: self.founding.count_voters(),
             build_parts=self._build_parts,
             to_unix=context.to_unix,
         )
@@ -122,13 +123,13 @@ class IpamSubsystem(NoIpam):
         self.stored_channels = self.channels.keys()
         self.timers = (self.founding, self.merging, self.allocator, self.leases)
         self.address_space = AddressSpace(
-            list_available=self.allocator.list_available,
+            list_available=self.allocator.peers.list_available,
             count_free=lambda part: self.service.count_free(part),
             find_owner=lambda address: self.allocator.ring.owner_of(address),
-            list_owners=self.allocator.other_owners,
-            is_owner_away=self.allocator.is_owner_away,
-            is_reachable=self.allocator.is_reachable,
-            label=self.allocator.name_of,
+            list_owners=self.allocator.peers.other_owners,
+            is_owner_away=self.allocator.peers.is_owner_away,
+            is_reachable=self.allocator.peers.is_reachable,
+            label=self.allocator.peers.name_of,
             networks_changed=lambda: self.service.networks_changed(),
         )
 
@@ -148,7 +149,7 @@ class IpamSubsystem(NoIpam):
             store=self._journal,
             uptime=context.clock,
             is_known=context.node.is_known,
-            is_reachable=allocator.is_reachable,
+            is_reachable=allocator.peers.is_reachable,
             is_refused=lambda name: bool(self._contacts.find_refusal(name)),
             listener=self._effects,
         )
@@ -167,10 +168,10 @@ class IpamSubsystem(NoIpam):
         return self.service
 
     def list_watched(self) -> set[PeerName]:
-        return self.allocator.other_owners() | self.leases.hosts()
+        return self.allocator.peers.other_owners() | self.leases.hosts()
 
     def select_informed(self, neighbours: Collection[PeerName]) -> Collection[PeerName]:
-        return self.allocator.other_owners()
+        return self.allocator.peers.other_owners()
 
     def count_rejoins(self) -> int:
         return self._effects.rejoins
@@ -179,15 +180,15 @@ class IpamSubsystem(NoIpam):
         return self.allocator.rejoin(self._context.clock())
 
     def restore_nicknames(self) -> None:
-        self.allocator.learn_nicknames(self._contacts.nicknames())
+        self.allocator.peers.learn_nicknames(self._contacts.nicknames())
 
     def peers_forgotten(self, names: frozenset[PeerName]) -> None:
         nicknames = self._contacts.nicknames()
-        self.allocator.learn_nicknames({name: nicknames[name] for name in names if name in nicknames})
-        self.allocator.peers_forgotten(names)
+        self.allocator.peers.learn_nicknames({name: nicknames[name] for name in names if name in nicknames})
+        self.allocator.peers.forget(names)
 
     def set_silent(self, silent: frozenset[PeerName]) -> None:
-        self.allocator.silent = silent
+        self.allocator.peers.silent = silent
 
     def add_to(self, report: Report) -> None:
         report["IPAM"] = report_addresses(self.allocator)

@@ -197,7 +197,7 @@ async def test_nickname_of_a_host_that_left_without_addresses_is_forgotten(mesh)
     await observer.start("--ipalloc-init=observer", host.address)
 
     def list_gossiped():
-        return set(decode_state(host.router._ipam.allocator.encode_state(read_steady())).nicknames)
+        return set(decode_state(host.router._ipam.allocator.sender.encode_state(read_steady())).nicknames)
 
     await eventually(lambda: list_gossiped() == {host.name, observer.name})
     await observer.stop()

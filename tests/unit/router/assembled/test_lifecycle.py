@@ -194,6 +194,6 @@ async def test_setting_the_system_time_moves_timestamps_but_no_timer(mesh, step_
         host.report()["DNS"]["Entries"][0]["Tombstone"],
         (await host.list_networks())["shop"]["version"] / 1000,
         late.router._shared_networks.monitor.reports.ours.version / 1000,
-        decode_state(host.router._ipam.allocator.encode_state(read_steady())).now,
+        decode_state(host.router._ipam.allocator.sender.encode_state(read_steady())).now,
     ]
     assert timestamps == [pytest.approx(loop.epoch + loop.time(), abs=60)] * len(timestamps)

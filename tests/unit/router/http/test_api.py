@@ -62,7 +62,7 @@ def create_ring(router: ApiRouter) -> None:
     """Deliver another peer's gossip that gives us the whole range."""
     donor = ApiRouter(router.store.path.with_name("donor.db"), setup=IpamInit(seeds=(US,)))
     try:
-        state = donor.allocator.encode_state(router.clock())
+        state = donor.allocator.sender.encode_state(router.clock())
     finally:
         donor.store.close()
     router.allocator.on_broadcast(THEM, state, router.clock())

@@ -30,6 +30,9 @@ class FakeMessenger:
     is_waiting_for_peer: bool = False
     lease: Any = field(default_factory=NoLease)
 
+    def __post_init__(self) -> None:
+        self.peers = self.sender = self
+
     def may_allocate(self) -> bool:
         return True
 

@@ -213,19 +213,19 @@ def test_available_ranges_are_the_free_ends_of_reachable_owners() -> None:
     host1.allocate("c1")
     mesh.gossip()
     whole = mesh.range.network
-    assert host2.allocator.list_available() == [Range(whole.start + 1, whole.end)]
-    host2.allocator.silent = frozenset({host1.name})
-    assert host2.allocator.list_available() == []
+    assert host2.allocator.peers.list_available() == [Range(whole.start + 1, whole.end)]
+    host2.allocator.peers.silent = frozenset({host1.name})
+    assert host2.allocator.peers.list_available() == []
 
 
 def test_a_request_that_loses_against_a_planned_grant_is_not_denied() -> None:
     mesh, host1, host2 = two_peers()
     host1.allocate("c1")
     used, free = (Range(mesh.range.address + offset, mesh.range.address + offset + 1) for offset in (1, 2))
-    host1.allocator.respond = Mock()
+    host1.allocator.sender.respond = Mock()
     requests = [(PeerName(9), free), (host2.name, free), (host2.name, used)]
     assert host1.allocator.plan_grants(requests, 1000, mesh.now)
-    host1.allocator.respond.assert_called_once_with(host2.name, [used], mesh.now)
+    host1.allocator.sender.respond.assert_called_once_with(host2.name, [used], mesh.now)
 
 
 def test_unreachable_owners_are_named_only_if_they_keep_a_request_waiting() -> None:

@@ -132,7 +132,7 @@ def test_state_without_a_ring_gets_the_ring_only_if_the_sender_is_known() -> Non
     mesh = FakeAllocatorMesh(1)
     host1, newcomer = mesh.add(1), mesh.add(2)
     host1.wait_for_ring()
-    empty = newcomer.allocator.encode_state(mesh.now)
+    empty = newcomer.allocator.sender.encode_state(mesh.now)
     mesh.cut([host1], [newcomer])
     mesh.deliver()
     mesh.cut()

@@ -254,7 +254,7 @@ def test_allocator_can_restart_from_every_commit(seed: int, tmp_path: Path) -> N
 
 def ring_entries(peer: FakePeer) -> list[Entry]:
     """The ring as the peer gossips it."""
-    state = decode_state(peer.allocator.encode_state(peer.mesh.now))
+    state = decode_state(peer.allocator.sender.encode_state(peer.mesh.now))
     return state.ring.entries if state.ring else []
 
 

@@ -171,7 +171,7 @@ def test_corrupt_messages_neither_crash_nor_block_the_allocator(changes: list[tu
     for peer in peers:
         mesh.now += 5
         peer.do(lambda allocator: allocator.on_wake(mesh.now))
-        assert decode_state(peer.allocator.encode_state(mesh.now)).sender in (peer.name, 0)
+        assert decode_state(peer.allocator.sender.encode_state(mesh.now)).sender in (peer.name, 0)
 
 
 @pytest.mark.parametrize(

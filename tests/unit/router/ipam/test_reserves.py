@@ -26,7 +26,7 @@ def start_without_responses():
     mesh = ReserveMesh("10.32.9.0/24")
     first, second = mesh.join(), mesh.join()
     host = mesh.join(has_reserves=False)
-    host.allocator.ask_for_reserves = Mock(return_value=True)
+    host.allocator.sender.ask_for_reserves = Mock(return_value=True)
     reserves = Reserves(host.name, host.allocator, is_observer=False, count_peers=lambda: 3)
     reserves.on_wake(1)
     assert list_asked(host) == [first.name]
@@ -34,15 +34,15 @@ def start_without_responses():
 
 
 def list_asked(host):
-    return [call.args[0] for call in host.allocator.ask_for_reserves.call_args_list]
+    return [call.args[0] for call in host.allocator.sender.ask_for_reserves.call_args_list]
 
 
 def test_a_subnet_is_requested_from_one_donor_at_a_time_and_a_slow_one_is_asked_last():
     host, reserves, first, second = start_without_responses()
-    host.allocator.silent = frozenset({first.name})
+    host.allocator.peers.silent = frozenset({first.name})
     reserves.on_wake(3)
     assert list_asked(host) == [first.name]
-    host.allocator.silent = frozenset()
+    host.allocator.peers.silent = frozenset()
     reserves.on_wake(5)
     assert list_asked(host) == [first.name, second.name]
 

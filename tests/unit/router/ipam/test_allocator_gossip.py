@@ -28,7 +28,7 @@ def seeded(*names: PeerName) -> tuple[FakeAllocatorMesh, FakePeer, FakePeer]:
 
 def state_of(peer: FakePeer) -> State:
     """The state that the peer would gossip now."""
-    return decode_state(peer.allocator.encode_state(peer.mesh.now))
+    return decode_state(peer.allocator.sender.encode_state(peer.mesh.now))
 
 
 def ring_of(peer: FakePeer) -> Ring:
@@ -91,7 +91,9 @@ def test_request_by_periodic_gossip_starts_no_election() -> None:
     # Periodic gossip identifies only the neighbour, not the requester.
     mesh = FakeAllocatorMesh(1)
     elector, observer = mesh.add(1, IpamInit(peer_count=1)), mesh.add(2, IpamInit(is_observer=True))
-    elector.do(lambda allocator: allocator.on_gossip(observer.allocator.encode_state(mesh.now), mesh.now))
+    elector.do(
+        lambda allocator: allocator.on_gossip(observer.allocator.sender.encode_state(mesh.now), mesh.now)
+    )
     assert state_of(elector).ring is None
 
 
@@ -103,9 +105,9 @@ def test_request_by_periodic_gossip_starts_no_election() -> None:
 
 def test_own_state_that_comes_back_changes_nothing() -> None:
     mesh, host1, host2 = seeded(ONE, TWO)
-    old = host1.allocator.encode_state(mesh.now)
+    old = host1.allocator.sender.encode_state(mesh.now)
     host1.allocate("c1")
-    for echo in (old, host1.allocator.encode_state(mesh.now)):
+    for echo in (old, host1.allocator.sender.encode_state(mesh.now)):
         before = ring_of(host1)
         receive_bytes(host1, echo)
         assert ring_of(host1) == before
@@ -294,7 +296,7 @@ def test_own_space_request_that_comes_back_changes_nothing() -> None:
 
 def test_nickname_of_an_absent_peer_is_dropped_once_it_owns_nothing() -> None:
     mesh, one, two = seeded(ONE, TWO, THREE)
-    one.allocator.learn_nicknames({THREE: "host3"})
+    one.allocator.peers.learn_nicknames({THREE: "host3"})
     two.take_over("7a:00:00:00:00:03")
     mesh.deliver()
     assert state_of(one).nicknames.keys() == {ONE, TWO}
