@@ -44,9 +44,9 @@ class DataPath:
         config = make_network_config(settings)
         self.upkeep = HostUpkeep(config)
         self._tasks = Tasks("data path task failed")
-        self.connections = OverlayConnections(settings, rng=rng, mtu=lambda: self.mtu, tasks=self._tasks)
-        self.connections.vxlan.source = config.source or ""
-        self.connections.sleeve.taps.limit = settings.limit
+        self.connections = OverlayConnections(
+            settings, source=config.source, rng=rng, mtu=lambda: self.mtu, tasks=self._tasks
+        )
         self.macs = self.connections.sleeve.taps.automatic.fdb
         self.isolated_networks = IsolatedNetworkManager(
             settings.name,

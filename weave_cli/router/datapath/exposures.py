@@ -53,11 +53,14 @@ class ExposureManager:
         self._exposures: dict[Cidr, Exposure] = {}
         #: Whether the host resolves names on this network. It ends with the last address.
         self.wants_dns = False
-        #: Awaited after the addresses or `wants_dns` have changed.
-        self.on_change: Callable[[], Awaitable[None]] | None = None
+        self._on_change: Callable[[], Awaitable[None]] | None = None
         self._changing = asyncio.Lock()
         #: Changes wait for this, or they would overwrite the stored addresses of the previous run.
         self._is_recalled = asyncio.Event()
+
+    def report_changes_to(self, callback: Callable[[], Awaitable[None]]) -> None:
+        """Set the callback that is awaited after the addresses or `wants_dns` have changed."""
+        self._on_change = callback
 
     def addresses(self) -> frozenset[int]:
         """The host's own addresses on the network."""
@@ -119,8 +122,8 @@ class ExposureManager:
             await self._notify()
 
     async def _notify(self) -> None:
-        if self.on_change:
-            await self.on_change()
+        if self._on_change:
+            await self._on_change()
 
     async def _apply(self, exposures: Iterable[Exposure]) -> None:
         await self._apply_all(tuple(self._with_ipv6(exposures)))

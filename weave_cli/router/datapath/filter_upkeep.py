@@ -34,13 +34,16 @@ class FilterUpkeep:
         self._limit = limit
         self._tunnel = tunnel
         self._changing = changing
-        #: Returns the host's interfaces on isolated networks.
-        self.list_exposures: Callable[[], Collection[ExposureLink]] = tuple
+        self._list_exposures: Callable[[], Collection[ExposureLink]] = tuple
         #: The names of the devices whose filters could not be restored, by index.
         self.unprotected: dict[int, str] = {}
         #: The indices of the devices to check; None for all.
         self._due: set[int] | None = None
         self._wake = asyncio.Event()
+
+    def follow_exposures(self, list_exposures: Callable[[], Collection[ExposureLink]]) -> None:
+        """Also keep the filters of the host's interfaces on isolated networks, which this function lists."""
+        self._list_exposures = list_exposures
 
     def check_soon(self, index: int) -> None:
         if self._due is not None:
@@ -100,7 +103,7 @@ class FilterUpkeep:
 
     async def _list_missing(self, indices: Collection[int] | None) -> list[DeviceFilters]:
         inputs = FilterInputs(
-            self._limit, knows_subnets=True, tunnel=self._tunnel, exposures=tuple(self.list_exposures())
+            self._limit, knows_subnets=True, tunnel=self._tunnel, exposures=tuple(self._list_exposures())
         )
         return await asyncio.to_thread(list_missing_filters, inputs, indices)
 

@@ -55,20 +55,30 @@ class OverlayConnections:
     _send_control: Callable[[int, int, bytes], None]
 
     def __init__(
-        self, settings: DataPathSettings, *, rng: random.Random, mtu: Callable[[], int], tasks: Tasks
+        self,
+        settings: DataPathSettings,
+        *,
+        source: str | None,
+        rng: random.Random,
+        mtu: Callable[[], int],
+        tasks: Tasks,
     ) -> None:
         """Start with no connections.
 
+        `source` is the source address of VXLAN packets outside the tunnel; None lets routing choose.
         `mtu` returns the MTU of the bridge and containers, once the host's network is set up.
         """
         self.overlays: tuple[str, ...] = (VXLAN, SLEEVE) if settings.wants_vxlan else (SLEEVE,)
         latency = Latency()
-        self.vxlan = VxlanPaths(settings.name, rng=rng, on_event=self._on_kernel_event, latency=latency)
+        self.vxlan = VxlanPaths(
+            settings.name, source=source or "", rng=rng, on_event=self._on_kernel_event, latency=latency
+        )
         self.sleeve = SleevePaths(
             settings.name,
             udp_port=settings.mesh_port,
             host=settings.host,
             trusted_subnets=settings.clear_sources,
+            limit=settings.limit,
             on_event=lambda conn_id, event: self._on_event(conn_id, SLEEVE, event),
             latency=latency,
         )
@@ -79,10 +89,8 @@ class OverlayConnections:
         )
         #: A change of the host's devices that new connections wait for.
         self.preparation: asyncio.Task[None] | None = None
-        #: Called when there is a new path, or news about the MTU of a path or a neighbour.
-        self.on_mtu_evidence: Callable[[], None] = lambda: None
-        #: Called with the other peers that have a route, after each change of the routes.
-        self.on_routes: Callable[[frozenset[PeerName]], None] = lambda _: None
+        self._on_mtu_evidence: Callable[[], None] = lambda: None
+        self._on_routes: Callable[[frozenset[PeerName]], None] = lambda _: None
         self._settings = settings
         self._mtu = mtu
         self._tasks = tasks
@@ -90,6 +98,14 @@ class OverlayConnections:
         self._next_hops: frozenset[PeerName] = frozenset()
         self._keys = TunnelKeys(settings, self.kernel, self._on_event)
         self._failover = Failover(self.vxlan, self.sleeve, self.kernel, tasks)
+
+    def report_mtu_evidence_to(self, callback: Callable[[], None]) -> None:
+        """Set the callback for when there is a new path, or news about the MTU of a path or a neighbour."""
+        self._on_mtu_evidence = callback
+
+    def report_routes_to(self, callback: Callable[[frozenset[PeerName]], None]) -> None:
+        """Set the callback that gets the other peers that have a route, after each change of the routes."""
+        self._on_routes = callback
 
     def report_to(
         self,
@@ -166,7 +182,7 @@ class OverlayConnections:
         # Otherwise each attempt would look like a new host that is about to work.
         connection.changed_at = self._failover.cut_off_at.get(features.name, connection.changed_at)
         self._connections[conn_id] = connection
-        self.on_mtu_evidence()
+        self._on_mtu_evidence()
         if tried:
             connection.start = self._tasks.start(self._start(connection))
         else:
@@ -218,7 +234,7 @@ class OverlayConnections:
         self._next_hops = frozenset(hops[name] for name in indirect)
         self.vxlan.set_relays(self._next_hops)
         self._choose_relays()
-        self.on_routes(frozenset(hops))
+        self._on_routes(frozenset(hops))
 
     def list_neighbours(self) -> list[Neighbour]:
         """The neighbours that offer a kernel overlay. Sleeve alone needs no common MTU."""
@@ -338,9 +354,9 @@ class OverlayConnections:
                 self._send_control(conn_id, tag, payload)
             case PathMtuChanged(text=text, has_lower_mtu=has_lower_mtu):
                 log.log(logging.WARNING if has_lower_mtu else logging.INFO, "%s", text)
-                self.on_mtu_evidence()
+                self._on_mtu_evidence()
             case PeerMtuChanged():
-                self.on_mtu_evidence()
+                self._on_mtu_evidence()
             case IntervalChanged(factor=factor):
                 self.sleeve.drive(conn_id, lambda sleeve, now: sleeve.slow_down(factor, now))
             case _:

@@ -53,7 +53,7 @@ class DataPathSubsystem(Subsystem):
         self._mtu_task: asyncio.Task[None] | None = None
         self.mac_withdrawal = MacWithdrawal(context, self.core.forget_macs)
         self.announcer = Announcer(context.clock)
-        self.core.connections.on_routes = self.announcer.set_routed
+        self.core.connections.report_routes_to(self.announcer.set_routed)
         self.shortcut = Shortcut(is_enabled=options.wants_shortcut)
         self.ipv6_subnets = Ipv6Subnets(
             is_on=options.ipv6 or options.ipv6_subnet is not None,

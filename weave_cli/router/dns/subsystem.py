@@ -61,7 +61,7 @@ class DnsSubsystem(Subsystem):
         self.records = records = RecordReplicator(context.name, context.node)
         records.restore(take_record_snapshot(store, context.unix_time()), clock())
         inherited = _list_container_interfaces()
-        records.table.list_inherited_interfaces = lambda: filter(is_link_present, inherited)
+        records.table.expect_records_for(lambda: filter(is_link_present, inherited))
         self.services = StoredServices(store, records.table, context.node.is_known, context.unix_time)
         self.resolver = NameResolver(self.registry, names, records.table)
         if context.limit.names:

@@ -66,14 +66,14 @@ class ExposeSubsystem(Subsystem):
         self._context = context
         self._datapath = datapath.core
         self._automatic = datapath.exposures
-        self._automatic.on_change = self._update_listeners
+        self._automatic.report_changes_to(self._update_listeners)
         self._networks = networks
         self._addresses = HostAddresses(allocator)
         self._dns = dns
         self._listeners = DnsListeners(dns) if dns else None
         self._stored = decode_stored(context.store.find_text(_KEY) or "{}")
         self._links: dict[str, ExposureLink] = {}
-        self._datapath.filters.list_exposures = self._links.values
+        self._datapath.filters.follow_exposures(self._links.values)
         self._errors: dict[str, str] = {}
         self._changing = asyncio.Lock()
         self._listening = asyncio.Lock()

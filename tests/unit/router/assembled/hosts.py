@@ -351,7 +351,7 @@ class Host(assembled_routers.Host):
             address=remote_ip,
             udp_port=self._mesh.port,
         )
-        connections.on_mtu_evidence()
+        connections._on_mtu_evidence()
         asyncio.get_running_loop().call_soon(connections._failover.on_established, conn_id)
 
 

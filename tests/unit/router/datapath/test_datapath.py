@@ -326,7 +326,7 @@ async def test_three_silent_paths_switch_all_to_the_shortest_interval(
 
     monkeypatch.setattr(VxlanConnection, "request_interval", record)
     paths = vxlan_paths.VxlanPaths(
-        PeerName(99), rng=random.Random(0), on_event=lambda conn_id, event: None, latency=Latency()
+        PeerName(99), source="", rng=random.Random(0), on_event=lambda conn_id, event: None, latency=Latency()
     )
     for number in range(12):
         end = Neighbour(

@@ -61,7 +61,7 @@ class MtuService:
         self._datapath = datapath
         self._changed = asyncio.Event()
         self.channel = MtuChannel(context.uid, lambda: context.node.map_uids().values(), self.update_soon)
-        datapath.connections.on_mtu_evidence = self.update_soon
+        datapath.connections.report_mtu_evidence_to(self.update_soon)
         #: None until this host has met another one.
         self._stored = context.store.find_text(_LIMITS_KEY)
         self._agreement = MtuAgreement(

@@ -17,6 +17,7 @@ from weave_cli.base.names import PeerName
 from weave_cli.host.netlink.ip_sockets import allow_missing_address, family_of, has_ipv6, make_socket_address
 from weave_cli.host.system.listeners import describe_bind_error
 from weave_cli.net.addresses import Cidr
+from weave_cli.net.network_limit import NetworkLimit
 from weave_cli.router.datapath.connection import Connection
 from weave_cli.router.datapath.forwarder.messages import (
     BroadcastWanted,
@@ -78,6 +79,7 @@ class SleevePaths(Paths[SleeveConnection]):
         udp_port: int,
         host: str | None,
         trusted_subnets: tuple[Cidr, ...] | None,
+        limit: NetworkLimit,
         on_event: Callable[[int, Any], None],
         latency: Latency,
     ) -> None:
@@ -96,7 +98,7 @@ class SleevePaths(Paths[SleeveConnection]):
             on_message=self._on_message,
             on_end=self._on_process_exit,
         )
-        self.taps = TapPorts(self.process)
+        self.taps = TapPorts(self.process, limit)
 
     async def prepare(self) -> None:
         """Bind the UDP port and create the TAP device. Raises HostError."""

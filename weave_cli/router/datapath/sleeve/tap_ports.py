@@ -88,9 +88,9 @@ class TapPort:
 class TapPorts:
     """The TAP ports of all networks, and the sleeve process's view of those networks."""
 
-    def __init__(self, process: SleeveProcess) -> None:
+    def __init__(self, process: SleeveProcess, limit: NetworkLimit) -> None:
         self._process = process
-        self.limit = NetworkLimit()
+        self._limit = limit
         #: The process inherits this one; the others are sent to it.
         self.automatic = TapPort(AUTOMATIC, self._find_admitted)
         self._ports = {AUTOMATIC.vni: self.automatic}
@@ -161,7 +161,7 @@ class TapPorts:
             port.close()
 
     def _find_admitted(self, network: Network) -> Admitted:
-        return self.limit.find_admitted(network.key)
+        return self._limit.find_admitted(network.key)
 
     async def _open(self, network: Network, mtu: int) -> None:
         if former := self._ports.pop(network.vni, None):

@@ -55,6 +55,7 @@ class VxlanPaths(Paths[VxlanConnection]):
         self,
         us: PeerName,
         *,
+        source: str,
         rng: random.Random,
         on_event: Callable[[int, Any], None],
         latency: Latency,
@@ -73,7 +74,7 @@ class VxlanPaths(Paths[VxlanConnection]):
         self._relays: Collection[PeerName] = ()
         self._mtu = 0
         #: The source address of VXLAN packets outside the tunnel; empty to let routing choose.
-        self.source = ""
+        self.source = source
 
     def open(self) -> None:
         """Listen for heartbeats; call it again after devices were recreated. Raises HostError."""

@@ -94,7 +94,7 @@ class NameResolver:
         self._records = records
         self._is_recovered = False
         self._suffix = "." + fold_relative(registry.domain)
-        records.list_domain_uses = self._list_domain_uses
+        records.find_domain_uses_with(self._list_domain_uses)
 
     @property
     def generation(self) -> int:

@@ -84,10 +84,8 @@ class RecordTable:
         #: Called after each change while an address is in more than one record.
         self.on_repeated: list[Callable[[], None]] = []
         self.services = ServiceTable()
-        #: Returns the interfaces of the containers that were running when the router started, and still are.
-        self.list_inherited_interfaces: Callable[[], Iterable[str]] = tuple
-        #: Returns the uses of a name in the domain, given without the domain.
-        self.list_domain_uses: Callable[[str], Iterable[NameUse]] = lambda _: ()
+        self._list_inherited_interfaces: Callable[[], Iterable[str]] = tuple
+        self._list_domain_uses: Callable[[str], Iterable[NameUse]] = lambda _: ()
         self._records: dict[PeerName, dict[str, StoredRecord]] = {}
         self._sizes = Counter[PeerName]()
         self._networks = Counter[str]()
@@ -97,6 +95,14 @@ class RecordTable:
         # Only this host's endpoints have an interface and links.
         self._by_interface = _MemberIndex(lambda endpoint: (endpoint.interface,))
         self._by_link = _MemberIndex(lambda endpoint: (fold_relative(alias) for alias, _ in endpoint.links))
+
+    def expect_records_for(self, list_interfaces: Callable[[], Iterable[str]]) -> None:
+        """Set the function that lists the interfaces of containers that have run since before the router."""
+        self._list_inherited_interfaces = list_interfaces
+
+    def find_domain_uses_with(self, list_uses: Callable[[str], Iterable[NameUse]]) -> None:
+        """Set the function that lists the uses of a name in the domain, given without the domain."""
+        self._list_domain_uses = list_uses
 
     def __iter__(self) -> Iterator[StoredRecord]:
         return (stored for records in self._records.values() for stored in records.values())
@@ -160,7 +166,7 @@ class RecordTable:
         for interface, members in self._by_interface.members.items():
             clients.setdefault(members[0].stored.record.project, set()).add(interface)
         # After a restart of the router, the records of running containers may arrive later than this.
-        unrecorded = set(self.list_inherited_interfaces()).difference(self._by_interface.members)
+        unrecorded = set(self._list_inherited_interfaces()).difference(self._by_interface.members)
         self.services.put(
             origin, services, lambda project: unrecorded.union(clients.get(project, ())), self._list_uses
         )
@@ -169,7 +175,7 @@ class RecordTable:
     def _list_uses(self, name: str) -> set[NameUse]:
         members = self.find_name(name)
         uses = {NameUse(stored.record.project, endpoint.network_id) for stored, endpoint in members}
-        return uses.union(self.list_domain_uses(name))
+        return uses.union(self._list_domain_uses(name))
 
     def _reindex(self, old: StoredRecord | None, new: StoredRecord | None) -> None:
         if old is not None:

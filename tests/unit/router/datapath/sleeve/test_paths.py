@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from weave_cli.base.names import PeerName
+from weave_cli.net.network_limit import NetworkLimit
 from weave_cli.router.datapath.connection import Connection
 from weave_cli.router.datapath.forwarder.messages import MacWithdrawn, Message, SetNeighbour
 from weave_cli.router.datapath.overlay.heartbeat_pace import Latency
@@ -30,6 +31,7 @@ class Paths(SleevePaths):
             udp_port=6783,
             host=None,
             trusted_subnets=None,
+            limit=NetworkLimit(),
             on_event=lambda conn_id, event: self.events.append((conn_id, event)),
             latency=Latency(),
         )

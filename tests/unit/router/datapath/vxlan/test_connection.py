@@ -361,6 +361,6 @@ def test_a_long_interval_allows_for_a_longer_delay() -> None:
 def test_held_path_recovers_although_the_other_end_never_held_it(pair: Pair) -> None:
     """The other end sends a heartbeat for only every third one of the probation."""
     pair.start("a", "b")
-    pair.ends["a"]._hold(pair.now)
+    pair.ends["a"]._hold_overdue(pair.now)
     pair.run_until(20)
     assert pair.ends["a"].is_working and pair.events["b"] == [Established()]

@@ -11,7 +11,7 @@ from weave_cli.router.datapath.vxlan.paths import VxlanPaths
 @pytest.mark.parametrize(("count", "are_together"), [(10, True), (11, False)])
 @pytest.mark.parametrize("cause", ["timer", "socket"])
 async def test_heartbeats_to_a_few_neighbours_go_out_together(count, are_together, cause):
-    paths = VxlanPaths(1, rng=random.Random(1), on_event=Mock(), latency=Mock())
+    paths = VxlanPaths(1, source="", rng=random.Random(1), on_event=Mock(), latency=Mock())
     paths.overlays = {
         number: Mock(next_event=lambda: None, next_wake=lambda: None) for number in range(count)
     }
