@@ -1,7 +1,7 @@
 """Reacts to topology changes: relays them, refreshes routes and dial targets, and drops unreachable peers.
 
-Every peer reads a description with all of our connections, so further connections are announced together.
-Until then sleeve takes a detour, and a broadcast may arrive twice.
+Connections that only shorten routes are announced in batches, because each announcement makes every peer read
+all of our connections. Until the batch is sent, sleeve takes a detour, and a broadcast may arrive twice.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Inquiries: requests to other routers about themselves and their hosts, and the responses to theirs.
 
-Logging in to other hosts may be impossible, and gossiping these rarely needed facts would be wasteful.
+They spare the operator a login on each host. The facts are rarely needed, so they are not gossiped.
 """
 
 from __future__ import annotations

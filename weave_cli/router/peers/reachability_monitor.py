@@ -3,9 +3,9 @@
 The router forgets the MAC addresses of an unreachable host's containers. If the host is alive after all, each
 container's next frame restores its forwarding entry.
 
-A silent connection is also closed if it cannot recover: this host's address has changed, or a third peer
-reports that the neighbour has closed it. DNS changes that were queued on a closed connection arrive when the
-link is back, or with the next periodic gossip, within about 30 s.
+A silent connection is closed if witnesses still hear the neighbour, if this host's address has changed, or if
+a third peer reports that the neighbour has closed it. DNS changes that were queued on it are not lost: they
+arrive with the next connection, or with the periodic gossip within about 30 s.
 """
 
 from __future__ import annotations

@@ -1,9 +1,8 @@
 """Dials again beside a silent or delayed connection (docs/internals/reachability.md).
 
 A NAT that has lost its mappings may drop the connection's packets without a reset, so that both ends would
-wait for their timeout.
-
-The old connection first gets time to recover, because a replacement interrupts sleeve for a few round trips.
+wait for their timeout. After a short stall, the old connection first gets time to recover, because replacing
+it interrupts sleeve for a few round trips.
 
 Short outages delay a connection if they hit each retransmission, although packets arrive in between. Only the
 sender sees this backoff. If it has accepted the connection, it may have no address to dial, so it also asks
