@@ -32,14 +32,14 @@ from weave_cli.router.mesh.connection_maker import ConnectionMaker
 from weave_cli.router.mesh.dial_schedule import DirectTarget, TargetStatus
 from weave_cli.router.mesh.events import CloseConnection, DataPending, Dial, MeshEvent
 from weave_cli.router.mesh.gossip import Gossiper
-from weave_cli.router.mesh.local_peer import LocalConnection
+from weave_cli.router.mesh.local_peer import LocalConnection, LocalPeer
 from weave_cli.router.mesh.membership import Membership
 from weave_cli.router.mesh.name_conflicts import read_since
 from weave_cli.router.mesh.outbox import Outbox
-from weave_cli.router.mesh.peers import Peer
+from weave_cli.router.mesh.peers import Peer, PeerTable
 from weave_cli.router.mesh.rejections import PROBATION_S, Rejections, explain_address_conflict
+from weave_cli.router.mesh.routes import Routes
 from weave_cli.router.mesh.topology import are_well_connected, sends_to_all, topology_features
-from weave_cli.router.mesh.view import MeshView
 from weave_cli.router.wire.intro import Features
 
 _log = logging.getLogger(__name__)
@@ -58,7 +58,7 @@ MERGING_FEATURE = "Merging"
 _REPLACED = Failure("it had stalled, and a new connection replaces it")
 
 
-class MeshNode(MeshView):
+class MeshNode:
     """One router's part of the mesh. `port` is the default for addresses without one."""
 
     def __init__(
@@ -76,7 +76,9 @@ class MeshNode(MeshView):
         to_unix: ToUnix = same_time,
     ) -> None:
         us = Peer(name=name, nickname=nickname, uid=uid, short_id=short_id)
-        super().__init__(us, connection_limit, rng)
+        self._peers = PeerTable(us)
+        self._local_peer = LocalPeer(us, self._peers, connection_limit=connection_limit, rng=rng)
+        self._routes = Routes(us.name, self._peers)
         self._to_unix = to_unix
         self._channels = Channels(self._local_peer, self._routes, rng)
         self.rejections = Rejections(self._peers.__contains__)
@@ -409,7 +411,73 @@ class MeshNode(MeshView):
         self._events.extend(Dial(address) for address in self._maker.evaluate(now))
         self._membership.report_routes(now)
 
-    # Status
+    # Queries of the other subsystems
+
+    @property
+    def local_peer(self) -> Peer:
+        return self._local_peer.peer
+
+    def peers(self) -> tuple[Peer, ...]:
+        """Every known peer: the local one first, then by name."""
+        us = self._local_peer.name
+        return tuple(sorted(self._peers, key=lambda peer: (peer.name != us, peer.name)))
+
+    def connections(self) -> tuple[LocalConnection, ...]:
+        """The local connections, oldest first."""
+        return tuple(self._local_peer.connections)
+
+    def is_neighbour_of(self, name: PeerName) -> bool:
+        """Whether that peer's description, which may have been relayed, lists a connection to us."""
+        peer = self._peers.get(name)
+        return peer is not None and self._local_peer.name in peer.linked
+
+    def has_closed(self, conn_id: int) -> bool:
+        """Whether the remote no longer lists the connection, as opposed to not listing it yet."""
+        connection = self._local_peer.connection(conn_id)
+        if connection is None or self.is_neighbour_of(connection.remote):
+            return False
+        return connection.was_announced or not connection.only_shortens_routes
+
+    def is_known(self, name: PeerName) -> bool:
+        """Whether a peer is the local one or is in the topology."""
+        return name in self._peers
+
+    def nickname_of(self, name: PeerName) -> str:
+        """The peer's nickname; empty if the peer is unknown."""
+        peer = self._peers.get(name)
+        return "" if peer is None else peer.nickname
+
+    def uid_of(self, name: PeerName) -> int:
+        """The peer's UID; 0 if the peer is unknown or has not been described yet."""
+        peer = self._peers.get(name)
+        return 0 if peer is None else peer.uid
+
+    def count_peers(self) -> int:
+        """The size of the mesh, including this host."""
+        return len(self._peers)
+
+    def map_uids(self) -> dict[PeerName, int]:
+        """The UIDs of all peers that have been described."""
+        return {peer.name: peer.uid for peer in self._peers if peer.uid}
+
+    @property
+    def topology_changes(self) -> int:
+        """A counter that changes whenever any peer's description does."""
+        return self._peers.changes
+
+    @property
+    def uid_changes(self) -> int:
+        """A counter that changes whenever a peer joins, restarts or is forgotten."""
+        return self._peers.uid_changes
+
+    @property
+    def frame_routes(self) -> Mapping[PeerName, PeerName]:
+        """Next hops of frames by destination; UNKNOWN_PEER for the local peer."""
+        return self._routes.frames.unicast
+
+    def frame_broadcast(self, source: PeerName) -> tuple[PeerName, ...]:
+        """The neighbours to which we relay a frame that `source` broadcast."""
+        return self._routes.frames.broadcast(source)
 
     def targets(self) -> tuple[TargetStatus, ...]:
         """Addresses that are being dialled or waiting for an attempt, except candidates."""
