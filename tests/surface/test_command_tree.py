@@ -8,7 +8,6 @@ import re
 import shlex
 import subprocess
 import sys
-from functools import partial
 from pathlib import Path
 
 import click
@@ -16,7 +15,6 @@ import pytest
 
 from tests.surface.reference import render_commands
 from weave_cli.cli.completion import SHELLS, render
-from weave_cli.cli.framework.command import load_action
 from weave_cli.cli.framework.examples import EXAMPLES
 from weave_cli.cli.registry import ALL_COMMANDS, COMMANDS, HIDDEN
 from weave_cli.cli.root import run, weave
@@ -85,12 +83,15 @@ def test_summaries_match_the_help_texts(command: click.Command) -> None:
 
 
 @pytest.mark.parametrize("name", [*COMMANDS, *HIDDEN])
-def test_actions_exist_and_accept_the_parameters_of_their_commands(name: str) -> None:
+def test_functions_accept_the_parameters_of_their_commands(name: str) -> None:
     parent = weave.get_command(click.Context(weave), name)
     for command in (parent, *getattr(parent, "commands", {}).values()):
-        if isinstance(command.callback, partial):
-            parameters = {parameter.name: None for parameter in command.params if parameter.expose_value}
-            inspect.signature(load_action(*command.callback.args)).bind(**parameters)
+        parameters = {parameter.name for parameter in command.params if parameter.expose_value}
+        accepted = inspect.signature(command.callback).parameters.keys() - {"context"}
+        if "options" in accepted:  # `pass_launch_options` collects all others
+            assert accepted - {"options"} <= parameters
+        else:
+            assert accepted == parameters
 
 
 def test_summaries_fit_into_80_columns() -> None:

@@ -110,7 +110,7 @@ HIDDEN: Final[Mapping[str, CommandEntry]] = {
     "attach-bridge": CommandEntry("commands.hidden"),
     "attach-router": CommandEntry("commands.hidden"),
     "bridge-type": CommandEntry("commands.hidden"),
-    "docker-bridge-ip": CommandEntry("commands.hidden"),
+    "docker-bridge-ip": CommandEntry("commands.dns"),
     "proxy-env": CommandEntry("launch.proxy_commands"),
     "proxy-config": CommandEntry("launch.proxy_commands"),
     "launch-dns": CommandEntry("commands.hidden"),

@@ -79,7 +79,7 @@ class CommandTree(click.Group):
 
 def _show_version(context: click.Context, _: click.Parameter, is_set: bool) -> None:
     if is_set and not context.resilient_parsing:
-        from weave_cli.cli.setup_actions import show_versions
+        from weave_cli.cli.versions import show_versions
 
         show_versions(needs_docker=False)
         context.exit(ExitStatus.SUCCESS)

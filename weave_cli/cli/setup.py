@@ -6,6 +6,7 @@ from typing import Final
 
 import click
 
+from weave_cli.base.settings import read_settings
 from weave_cli.cli.completion import render
 from weave_cli.cli.framework.command import command
 from weave_cli.cli.framework.location import Needs
@@ -27,21 +28,40 @@ A mesh without encryption has no tokens: use 'weave launch HOST'.
 Run 'weave help launch' or 'weave help invite' for details."""
 
 
-@command("setup", needs=Needs.NOTHING, runs="setup_actions:setup")
+@command("setup", needs=Needs.NOTHING)
 def setup() -> None:
     """Build the image for the router, plugin and proxy.
 
     The image is built from this installation; nothing is downloaded. 'weave launch' and 'weave stop' do this
     automatically if the image is missing or outdated.
     """
+    import platform
+
+    from weave_cli.cli.framework.engine_check import check_engine
+    from weave_cli.cli.framework.remote import ensure_helper_image
+    from weave_cli.cli.framework.session import any_docker_session
+    from weave_cli.deploy.image.architecture import find_foreign_architecture
+    from weave_cli.deploy.image.builder import ensure_image
+    from weave_cli.deploy.proxy_bypass import bypass_proxy
+
+    bypass_proxy(read_settings())
+    with any_docker_session() as (docker, settings, progress):
+        check_engine(settings, get_output().notice)
+        if platform.system() == "Linux" and not find_foreign_architecture(settings):
+            ensure_image(docker, progress)
+        else:  # cannot build the image, but the Docker host may have it
+            ensure_helper_image(settings, progress)
 
 
-@command("version", needs=Needs.NOTHING, runs="setup_actions:show_versions")
+@command("version", needs=Needs.NOTHING)
 def version() -> None:
     """Show the versions of weave and its daemons.
 
     Also reports daemons that run a different build than this command, even if the version is the same.
     """
+    from weave_cli.cli.versions import show_versions
+
+    show_versions()
 
 
 @command("completion", needs=Needs.NOTHING)

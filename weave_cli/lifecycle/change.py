@@ -27,7 +27,7 @@ from weave_cli.lifecycle.checks.proxy import find_proxy_obstacle
 from weave_cli.lifecycle.executor import execute
 from weave_cli.lifecycle.membership.enrolment import Enrolment
 from weave_cli.lifecycle.observation import observe
-from weave_cli.lifecycle.planner import plan_change
+from weave_cli.lifecycle.planner import Planner
 from weave_cli.lifecycle.reset import plan_reset
 from weave_cli.lifecycle.session import LaunchSession, Session
 from weave_cli.lifecycle.steps import Step
@@ -47,7 +47,7 @@ class Change:
         self.state = request.state
         self._request = request
         self.goal = goal
-        self.plan = plan_change(goal, self.state, unrestored)
+        self.plan = Planner(goal, self.state, unrestored).plan()
 
     def apply(self) -> dict[Component, str]:
         """Execute the plan, and return the container IDs or unit names of the goal's daemons."""
@@ -196,7 +196,7 @@ def _check_goal(session: Session, state: HostState, goal: Goal) -> Goal:
     """Raise WeaveError if a new daemon cannot start. Returns the goal with the proxy's defaults."""
     config = goal.config
     checks.check_values(config, goal.run)
-    created = plan_change(goal, state).created
+    created = Planner(goal, state).plan().created
     for name in created:
         if goal.is_service(name):
             services.check_name(UNITS[name])
@@ -211,8 +211,12 @@ def _check_goal(session: Session, state: HostState, goal: Goal) -> Goal:
 
 def prepare_launch(session: Session, options: LaunchOptions, only: Component | None = None) -> Change:
     session = replace(session, components=["proxy"] if only == "proxy" else COMPONENTS)
-    make_goal = partial(goals.make_launch_goal, only=only)
-    return _recover_and_plan(session, options, make_goal, may_rename_router=only in (None, "router"))
+    return _recover_and_plan(
+        session,
+        options,
+        lambda request: goals.make_launch_goal(request, only=only),
+        may_rename_router=only in (None, "router"),
+    )
 
 
 def prepare_managed(session: Session, options: LaunchOptions) -> Change:
@@ -224,13 +228,13 @@ def prepare_relaunch(
     session: Session, options: LaunchOptions, recreate: Collection[Component] = (), *, force: bool = False
 ) -> Change:
     return _recover_and_plan(
-        session, options, partial(goals.make_relaunch_goal, recreate=recreate, force=force)
+        session, options, lambda request: goals.make_relaunch_goal(request, recreate=recreate, force=force)
     )
 
 
 def prepare_services(session: Session, *, as_services: bool) -> Change:
     return _recover_and_plan(
-        session, LaunchOptions(), partial(goals.make_service_goal, as_services=as_services)
+        session, LaunchOptions(), lambda request: goals.make_service_goal(request, as_services=as_services)
     )
 
 

@@ -25,29 +25,26 @@ from weave_cli.lifecycle.transaction import Goal, Phase, Snapshot, Transaction, 
 
 class Plan(NamedTuple):
     transaction: Transaction
+    #: Rolled back if one of them fails.
     change: list[Step]
-    """Rolled back if one of them fails."""
+    #: Commits, and removes what the rollback would have needed.
     finish: list[Step]
-    """Commits, and removes what the rollback would have needed."""
+    #: The options that change.
     options: list[PlannedAction]
-    """The options that change."""
     created: list[Component]
 
     def list_actions(self) -> list[PlannedAction]:
         return [*self.options, *list_shown([*self.change, *self.finish])]
 
 
-def plan_change(goal: Goal, state: HostState, unrestored: Snapshot | None = None) -> Plan:
-    """Plan a change.
+class Planner:
+    """Plans a change.
 
     unrestored: the state before an earlier change whose rollback did not finish. If this change fails, its
     rollback returns to that state.
     """
-    return _Planner(goal, state, unrestored).plan()
 
-
-class _Planner:
-    def __init__(self, goal: Goal, state: HostState, unrestored: Snapshot | None) -> None:
+    def __init__(self, goal: Goal, state: HostState, unrestored: Snapshot | None = None) -> None:
         self._goal = goal
         self._state = state
         self._run = [name for name in COMPONENTS if name in goal.run]

@@ -11,7 +11,7 @@ import pytest
 from tests.fakes.router_http import CannedRouterApi
 from weave_cli import __version__
 from weave_cli.base.settings import read_settings, wants_ascii
-from weave_cli.cli import root, setup_actions
+from weave_cli.cli import root, versions
 from weave_cli.cli.registry import ALIASES, COMMANDS, suggest_command
 from weave_cli.engine import lookup
 from weave_cli.net.addresses import parse_cidr
@@ -79,7 +79,7 @@ def test_help_goes_to_stdout_with_status_0(line: str, capsys: Output) -> None:
 
 def test_version_option_shows_versions(monkeypatch: pytest.MonkeyPatch, capsys: Output) -> None:
     monkeypatch.setattr(
-        setup_actions,
+        versions,
         "list_versions",
         lambda *_: iter([("router", "1.2"), ("plugin", "1.2"), ("proxy", "1.1")]),
     )

@@ -45,7 +45,8 @@ def test_relaunch_names_an_option_of_two_daemons_once(machine):
 def launched(monkeypatch):
     """The values that `weave launch` has accepted."""
     values = {}
-    monkeypatch.setattr(actions, "launch", values.update)
+    monkeypatch.setattr(actions, "read_options", values.update)
+    monkeypatch.setattr(actions, "launch", lambda *_, **__: None)
     return values
 
 

@@ -7,7 +7,7 @@ import pytest
 from tests.unit.lifecycle.states import CONFIG, make_goal, make_state
 from weave_cli.deploy.host_state import DefaultNetwork, ManagedInstance, describe_network
 from weave_cli.lifecycle.finish import plan_finish
-from weave_cli.lifecycle.planner import plan_change
+from weave_cli.lifecycle.planner import Planner
 from weave_cli.lifecycle.rollback import plan_rollback
 from weave_cli.lifecycle.transaction import Phase, Transaction, take_snapshot
 
@@ -64,7 +64,7 @@ _CHANGES = {
 
 @pytest.mark.parametrize(("state", "goal", "change", "finish"), _CHANGES.values(), ids=list(_CHANGES))
 def test_plan_change(state, goal, change, finish):
-    plan = plan_change(goal, make_state(state))
+    plan = Planner(goal, make_state(state)).plan()
     assert describe(plan.change) == change
     assert describe(plan.finish) == finish
 
@@ -222,7 +222,7 @@ def test_a_rollback_does_not_overwrite_the_state_of_a_running_container():
 
 
 def list_shown(goal, running, **fields):
-    plan = plan_change(goal, make_state(running, **fields))
+    plan = Planner(goal, make_state(running, **fields)).plan()
     return [" ".join(action[:3]).strip() for action in plan.list_actions()]
 
 
@@ -272,7 +272,7 @@ def test_a_dry_run_shows_what_changes(goal, running, fields, shown):
     ],
 )
 def test_the_managed_plugin_is_installed_replaced_or_enabled(goal, managed, acts, phase):
-    plan = plan_change(goal, make_state("", managed=managed))
+    plan = Planner(goal, make_state("", managed=managed)).plan()
     assert ([action.act for action in plan.list_actions()], plan.transaction.phase) == (acts, phase)
     assert ("build_image" in describe(plan.change)) == goal.installs_managed
 
@@ -282,13 +282,13 @@ def test_the_managed_plugin_is_installed_replaced_or_enabled(goal, managed, acts
 )
 def test_the_state_moves_with_the_router_and_back_in_a_rollback(running, goal, to_services):
     before, after = make_state(running), make_state(_SERVICE if to_services else "weave-staged")
-    steps = [*plan_change(goal, before).change, *list_rollback(before, goal, after)]
+    steps = [*Planner(goal, before).plan().change, *list_rollback(before, goal, after)]
     moves = [step.kwargs["to_services"] for step in steps if str(step) == "move_state"]
     assert moves == [to_services, not to_services]
 
 
 def test_an_uninstallation_removes_both_units_before_the_state_moves():
-    plan = plan_change(make_goal("router"), make_state(_SERVICE))
+    plan = Planner(make_goal("router"), make_state(_SERVICE)).plan()
     assert f"remove weave-plugin.service, remove {_SERVICE}, move_state, remove_units" in describe(
         plan.change
     )
@@ -303,5 +303,5 @@ def test_a_rollback_removes_no_network_unless_the_old_plugin_runs_again():
 
 @pytest.mark.parametrize(("status", "stops"), [("exited", False), ("paused", True), ("restarting", True)])
 def test_an_old_container_is_stopped_unless_it_has_exited(status, stops):
-    plan = plan_change(make_goal("proxy"), make_state(f"weaveproxy:{status}"))
+    plan = Planner(make_goal("proxy"), make_state(f"weaveproxy:{status}")).plan()
     assert ("stop weaveproxy" in describe(plan.change)) == stops

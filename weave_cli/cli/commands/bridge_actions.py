@@ -1,32 +1,23 @@
-"""The steps of a launch that scripts can run on their own: bridges, and registering containers."""
+"""Connects another bridge to the weave bridge, for `weave attach-bridge`."""
 
 from __future__ import annotations
 
 from typing import Final
 
-from weave_cli.attach.bridge import ensure_bridge, firewall_facts
-from weave_cli.attach.router_restore import restore_router_state
+from weave_cli.attach.bridge import firewall_facts
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError, UsageError
 from weave_cli.base.lock import host_lock
 from weave_cli.base.names import BRIDGE, BRIDGE_VETH_PEER_PREFIX, BRIDGE_VETH_PREFIX
 from weave_cli.cli.commands.bridge_type import find_bridge_type
 from weave_cli.cli.framework.session import root_session
-from weave_cli.deploy.router_call import call_router
 from weave_cli.deploy.start_advice import read_start_advice
 from weave_cli.deploy.stored_limit import refuse_if_limited
-from weave_cli.engine.client import open_docker
 from weave_cli.host.devices.veth import join_bridges
 from weave_cli.host.firewall.own_rules import ensure_rules_without_router, read_exposures
 from weave_cli.router_api.sync import RouterClient
 
 _MAX_DEVICE_NAME: Final = 15
-
-
-def create_bridge() -> None:
-    with root_session() as (settings, progress):
-        with host_lock(progress):
-            ensure_bridge(settings, progress)
 
 
 def attach_bridge(*, bridge: str | None) -> None:
@@ -51,9 +42,3 @@ def attach_bridge(*, bridge: str | None) -> None:
             # A running router adds the rules itself when it next checks the firewall.
             if not RouterClient(settings.http_address).is_ready():
                 ensure_rules_without_router(firewall_facts(settings, read_exposures()))
-
-
-def attach_router() -> None:
-    with root_session() as (settings, progress):
-        call_router(lambda api: api.get_status(), settings)
-        restore_router_state(open_docker(settings), RouterClient(settings.http_address), progress)

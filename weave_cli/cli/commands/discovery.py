@@ -16,7 +16,7 @@ def discovery() -> None:
     """
 
 
-@discovery.subcommand("enable", runs="commands.discovery_actions:enable")
+@discovery.subcommand("enable")
 @click.option(
     "--label-prefix",
     multiple=True,
@@ -31,19 +31,28 @@ def discovery() -> None:
     " NAME.HOST)",
 )
 @click.argument("network")
-def enable() -> None:
+def enable(*, network: str, label_prefix: tuple[str, ...], real_names: bool | None) -> None:
     """Serve a network's containers on this host.
 
     Prints the directory to mount. Compose's project, service and oneoff labels are always shared.
     """
+    from weave_cli.cli.commands import discovery_actions
+
+    discovery_actions.enable(network=network, label_prefix=label_prefix, real_names=real_names)
 
 
-@discovery.subcommand("disable", runs="commands.discovery_actions:disable")
+@discovery.subcommand("disable")
 @click.argument("network")
-def disable() -> None:
+def disable(*, network: str) -> None:
     """Stop serving a network's containers on this host."""
+    from weave_cli.cli.commands import discovery_actions
+
+    discovery_actions.disable(network=network)
 
 
-@discovery.subcommand("ls", runs="commands.discovery_actions:show")
+@discovery.subcommand("ls")
 def list_networks() -> None:
     """List the networks that this host serves."""
+    from weave_cli.cli.commands import discovery_actions
+
+    discovery_actions.show()

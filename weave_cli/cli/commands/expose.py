@@ -17,7 +17,7 @@ _network_option = click.option(
 )
 
 
-@command("expose", runs="commands.expose_actions:expose")
+@command("expose")
 @_network_option
 @click.option(
     "--allow-from",
@@ -37,7 +37,15 @@ _network_option = click.option(
     help="Keep the source addresses of traffic that this host routes into or out of the exposed subnet",
 )
 @addresses_argument
-def expose() -> None:
+def expose(
+    *,
+    arguments: tuple[str, ...],
+    network: str | None,
+    allow_from: tuple[str, ...],
+    dns: bool | None,
+    fqdn: str | None,
+    without_masquerade: bool,
+) -> None:
     """Let this host reach the containers of a network.
 
     Gives the host an address on the network, and prints it. Addresses and names persist across reboots until
@@ -51,14 +59,27 @@ def expose() -> None:
     subnet reach the outside through the host. Any machine that routes the subnet to this host reaches those
     containers.
     """
+    from weave_cli.cli.commands import expose_actions
+
+    expose_actions.expose(
+        arguments=arguments,
+        network=network,
+        allow_from=allow_from,
+        dns=dns,
+        fqdn=fqdn,
+        without_masquerade=without_masquerade,
+    )
 
 
-@command("hide", runs="commands.expose_actions:hide")
+@command("hide")
 @_network_option
 @dry_run_option
 @addresses_argument
-def hide() -> None:
+def hide(*, arguments: tuple[str, ...], network: str | None, dry_run: bool) -> None:
     """Remove the addresses that 'weave expose' gave this host.
 
     Prints the addresses. Use the same ADDRESS or --network as for 'weave expose'.
     """
+    from weave_cli.cli.commands import expose_actions
+
+    expose_actions.hide(arguments=arguments, network=network, dry_run=dry_run)

@@ -28,26 +28,40 @@ def bridge_type() -> int:
     return ExitStatus.FAILURE if type_name is None else ExitStatus.SUCCESS
 
 
-@command("docker-bridge-ip", needs=Needs.ROUTER, hidden=True, runs="commands.dns_args:docker_bridge_ip")
-def docker_bridge_ip() -> None:
-    """Print the address of weaveDNS, by default that of Docker's bridge, without a newline."""
-
-
-@command("create-bridge", hidden=True, runs="commands.bridge_actions:create_bridge")
+@command("create-bridge", hidden=True)
 @click.option("--force", is_flag=True, hidden=True, expose_value=False, help="Ignored; for Weave Net 1.9")
 def create_bridge() -> None:
     """Create the weave bridge, as 'weave launch' and 'weave attach' do."""
+    from weave_cli.attach.bridge import ensure_bridge
+    from weave_cli.base.lock import host_lock
+    from weave_cli.cli.framework.session import root_session
+
+    with root_session() as (settings, progress):
+        with host_lock(progress):
+            ensure_bridge(settings, progress)
 
 
-@command("attach-bridge", hidden=True, runs="commands.bridge_actions:attach_bridge")
+@command("attach-bridge", hidden=True)
 @click.argument("bridge", required=False)
-def attach_bridge() -> None:
+def attach_bridge(*, bridge: str | None) -> None:
     """Connect another bridge to the weave bridge (default: Docker's)."""
+    from weave_cli.cli.commands import bridge_actions
+
+    bridge_actions.attach_bridge(bridge=bridge)
 
 
-@command("attach-router", hidden=True, runs="commands.bridge_actions:attach_router")
+@command("attach-router", hidden=True)
 def attach_router() -> None:
     """Register attached containers with the router again, as 'weave launch' does."""
+    from weave_cli.attach.router_restore import restore_router_state
+    from weave_cli.cli.framework.session import root_session
+    from weave_cli.deploy.router_call import call_router
+    from weave_cli.engine.client import open_docker
+    from weave_cli.router_api.sync import RouterClient
+
+    with root_session() as (settings, progress):
+        call_router(lambda api: api.get_status(), settings)
+        restore_router_state(open_docker(settings), RouterClient(settings.http_address), progress)
 
 
 @command("setup-cni", needs=Needs.NOTHING, hidden=True)

@@ -18,7 +18,7 @@ def network() -> None:
     """
 
 
-@network.subcommand("create", runs="commands.network_actions:create")
+@network.subcommand("create")
 @click.option(
     "--subnet",
     multiple=True,
@@ -36,7 +36,16 @@ def network() -> None:
 @click.option("--isolate-containers", is_flag=True, help="Let its containers talk only with hubs")
 @click.option("--opt", multiple=True, metavar="KEY=VALUE", help="Driver option; repeatable")
 @click.argument("name")
-def create() -> None:
+def create(
+    *,
+    name: str,
+    subnet: tuple[str, ...],
+    ip_range: tuple[str, ...],
+    ipv6: bool,
+    internal: bool,
+    isolate_containers: bool,
+    opt: tuple[str, ...],
+) -> None:
     """Create a network on all hosts.
 
     Waits up to 10 s for the connected hosts to create the network in Docker. Then it names each host that is
@@ -50,36 +59,56 @@ def create() -> None:
     With --isolate-containers, containers can talk only with hubs. A container is a hub if you connect it with
     the driver option works.weave.hub=true. A host is a hub if you run 'weave expose --network NAME' there.
     """
+    from weave_cli.cli.commands import network_actions
+
+    network_actions.create(
+        name=name,
+        subnet=subnet,
+        ip_range=ip_range,
+        ipv6=ipv6,
+        internal=internal,
+        isolate_containers=isolate_containers,
+        opt=opt,
+    )
 
 
-@network.subcommand("ls", runs="commands.network_actions:list_networks")
+@network.subcommand("ls")
 @click.argument("names", nargs=-1, metavar="[NAME]...")
-def list_networks() -> None:
+def list_networks(*, names: tuple[str, ...]) -> None:
     """List networks, with the hosts that use them."""
+    from weave_cli.cli.commands import network_actions
+
+    network_actions.list_networks(names=names)
 
 
-@network.subcommand("inspect", runs="commands.network_actions:inspect")
+@network.subcommand("inspect")
 @click.argument("names", nargs=-1, required=True, metavar="NAME...")
-def inspect() -> None:
+def inspect(*, names: tuple[str, ...]) -> None:
     """Print networks as JSON, with their state on each host.
 
     Like docker, prints those that exist, then fails for the others.
     """
+    from weave_cli.cli.commands import network_actions
+
+    network_actions.inspect(names=names)
 
 
-@network.subcommand("rm", runs="commands.network_actions:remove")
+@network.subcommand("rm")
 @click.argument("name")
-def remove() -> None:
+def remove(*, name: str) -> None:
     """Remove a network from all hosts.
 
     No container or exposed host may use it. If an offline host returns with running containers on it, the
     network is restored.
     """
+    from weave_cli.cli.commands import network_actions
+
+    network_actions.remove(name=name)
 
 
-@network.subcommand("wait", runs="commands.network_hosts:wait")
+@network.subcommand("wait")
 @click.argument("name")
-def wait() -> None:
+def wait(*, name: str) -> None:
     """Wait until Docker on this host has a network as it is defined.
 
     In two cases, a host applies a shared network only with your approval, and this command gives that
@@ -89,3 +118,6 @@ def wait() -> None:
     The command fails after 30 s. It fails at once if containers are running on an earlier version of the
     network, or if a local network is in the way.
     """
+    from weave_cli.cli.commands import network_hosts
+
+    network_hosts.wait(name=name)

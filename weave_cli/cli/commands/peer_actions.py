@@ -125,10 +125,6 @@ def _warn_about_membership(peer: str, settings: Settings) -> None:
                 )
 
 
-def prime() -> None:
-    call_router(lambda api: api.wait_for_ring(), read_settings())
-
-
 def _report_unknown_peer(text: str) -> None:
     get_output().notice(text, NoticeCode.NOTHING_TO_DO)
 

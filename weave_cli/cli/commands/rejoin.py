@@ -13,7 +13,6 @@ from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
-from weave_cli.cli.framework.session import exclusive_session
 from weave_cli.deploy import own_containers
 from weave_cli.deploy.observation import find_component
 from weave_cli.deploy.router_call import call_router
@@ -80,8 +79,3 @@ def _wait(condition: Callable[[], bool], timeout_s: float, failure: str) -> None
                 hint="See 'weave status connections'. To add a host, run 'weave connect HOST'.",
             )
         time.sleep(_POLL_S)
-
-
-def rejoin_command() -> None:
-    with exclusive_session() as (docker, settings, progress):
-        rejoin_mesh(docker, settings, progress)

@@ -85,20 +85,26 @@ def run(
     )
 
 
-@command("start", runs="commands.run_actions:start")
+@command("start")
 @addresses_and_container(stopped_containers)
-def start() -> None:
+def start(*, arguments: tuple[str, ...]) -> None:
     """Start a stopped container and attach it to the network.
 
     Prints CONTAINER. ADDRESS is the same as for 'weave attach'. The container is killed if it cannot be
     attached.
     """
+    from weave_cli.cli.commands import run_actions
+
+    run_actions.start(arguments=arguments)
 
 
-@command("restart", runs="commands.run_actions:restart")
+@command("restart")
 @click.argument("container", shell_complete=complete_from(running_containers))
-def restart() -> None:
+def restart(*, container: str) -> None:
     """Restart a container and keep its addresses.
 
     Prints CONTAINER, which must be running.
     """
+    from weave_cli.cli.commands import run_actions
+
+    run_actions.restart(container=container)

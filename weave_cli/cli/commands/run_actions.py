@@ -1,18 +1,17 @@
-"""Runs, starts, restarts, attaches and detaches containers."""
+"""Runs, starts and restarts containers, and attaches them."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager
 
-from weave_cli.attach.container import AttachOptions, OnFailure, attach, detach
+from weave_cli.attach.container import AttachOptions, OnFailure, attach
 from weave_cli.attach.dns import make_dns_arguments
-from weave_cli.attach.hosts_file import ExtraHost, parse_extra_host
+from weave_cli.attach.hosts_file import ExtraHost
 from weave_cli.base.interrupts import FINISHED, Interrupted, undoing, uninterruptible
 from weave_cli.cli.commands.docker_command import docker_run
-from weave_cli.cli.commands.dry_run import plan_detach
 from weave_cli.cli.framework.options import split_container
-from weave_cli.cli.framework.output_options import emit_addresses, emit_container, print_dry_run
+from weave_cli.cli.framework.output_options import emit_container
 from weave_cli.cli.framework.session import docker_session
 from weave_cli.deploy import own_containers
 from weave_cli.deploy.stored_limit import refuse_if_limited
@@ -83,41 +82,6 @@ def restart(*, container: str) -> None:
                 with explaining_early_exit(container):
                     attach(docker, settings, container, specs, options, progress)
     emit_container(container)
-
-
-def attach_command(
-    *,
-    arguments: tuple[str, ...],
-    rewrite_hosts: bool,
-    add_host: tuple[str, ...],
-    no_multicast_route: bool,
-    without_dns: bool,
-    or_die: bool,
-    or_kill: bool,
-) -> None:
-    specs, container = split_container(arguments)
-    with docker_session() as (docker, settings, progress):
-        options = AttachOptions(
-            rewrites_hosts=rewrite_hosts,
-            extra_hosts=tuple(map(parse_extra_host, add_host)),
-            wants_multicast_route=not no_multicast_route,
-            wants_dns=not without_dns,
-            on_failure=(OnFailure.KILL if or_die else OnFailure.KILL_PROCESS if or_kill else OnFailure.LEAVE),
-        )
-        # --or-die comes from a 'weave run' on another machine, which has just started the container.
-        with explaining_early_exit(container) if or_die else nullcontext():
-            cidrs = attach(docker, settings, container, specs, options, progress)
-    emit_addresses(cidrs)
-
-
-def detach_command(*, arguments: tuple[str, ...], dry_run: bool) -> None:
-    specs, container = split_container(arguments)
-    with docker_session() as (docker, settings, progress):
-        if dry_run:
-            print_dry_run(plan_detach(docker, settings, container, specs))
-            return
-        cidrs = detach(docker, settings, container, specs, progress)
-    emit_addresses(cidrs)
 
 
 @contextmanager

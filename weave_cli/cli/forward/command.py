@@ -13,7 +13,7 @@ from weave_cli.cli.framework.suggestions import complete_from, known_names, weav
 _MAX_PORT: Final = 65535
 
 
-@command("forward", needs=Needs.NOTHING, runs="forward.actions:forward")
+@command("forward", needs=Needs.NOTHING)
 @click.option(
     "--network",
     metavar="NETWORK",
@@ -28,7 +28,7 @@ _MAX_PORT: Final = 65535
 )
 @click.argument("target", metavar="NAME:PORT", shell_complete=complete_from(known_names))
 @click.argument("local_port", metavar="[LOCAL_PORT]", required=False, type=click.IntRange(0, _MAX_PORT))
-def forward() -> None:
+def forward(*, target: str, local_port: int | None, network: str | None, attach: str | None) -> None:
     """Forward a local port to a container on any host.
 
     Listens on the loopback address of this machine, also if Docker is elsewhere, until Ctrl-C. The container
@@ -38,3 +38,6 @@ def forward() -> None:
     On a host with --only-networks, a container of another host needs its full name, such as
     db.edge.weave.local, or --network.
     """
+    from weave_cli.cli.forward import actions
+
+    actions.forward(target=target, local_port=local_port, network=network, attach=attach)

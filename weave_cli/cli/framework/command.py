@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from functools import partial
-from importlib import import_module
 from typing import Any, Final, cast
 
 import click
@@ -66,10 +64,10 @@ class WeaveCommand(click.Command):
     A command runs locally or on the Docker host, shows examples in its help, and always has a JSON result.
     """
 
+    #: Determines where the command runs; see location.py.
     needs: Needs = Needs.HOST
-    """Determines where the command runs; see location.py."""
+    #: The name of the command of which this is a subcommand.
     group_name: str | None = None
-    """The name of the command of which this is a subcommand."""
 
     def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         from weave_cli.cli.framework.examples import EXAMPLES
@@ -152,13 +150,9 @@ def command(
     *,
     kind: type[WeaveCommand] = WeaveCommand,
     needs: Needs = Needs.HOST,
-    runs: str | None = None,
     **attributes: Any,
 ) -> Callable[[Function], WeaveCommand]:
     """Declare a command, like `click.command`, with the options --output and --help.
-
-    runs: the function that implements the command, as `MODULE:FUNCTION` below `weave_cli.cli`. It is imported
-    only when the command runs on this machine; the decorated function then provides just the help text.
 
     A command that passes its arguments to `docker run` has neither -h nor --output.
     """
@@ -168,8 +162,6 @@ def command(
         with_help = help_option(function, is_short=not is_passthrough)
         declared = click.command(name, cls=kind, add_help_option=False, **attributes)(with_help)
         declared.needs = needs
-        if runs is not None:
-            declared.callback = partial(_run_action, runs)
         for parameter in declared.params:
             if isinstance(parameter.type, click.Choice):
                 parameter.type.case_sensitive = False
@@ -180,24 +172,14 @@ def command(
     return declare
 
 
-def load_action(name: str) -> Function:
-    """Import the function that a command names in `runs`."""
-    module, function = name.split(":")
-    return cast(Function, getattr(import_module(f"weave_cli.cli.{module}"), function))
-
-
-def _run_action(name: str, /, **parameters: Any) -> Any:
-    return load_action(name)(**parameters)
-
-
 class WeaveGroup(WeaveCommand, click.Group):
     """A command with subcommands, whose options may also precede their name."""
 
-    def subcommand(self, name: str, *, runs: str | None = None) -> Callable[[Function], WeaveCommand]:
+    def subcommand(self, name: str) -> Callable[[Function], WeaveCommand]:
         """Declare a subcommand that has the needs of this group."""
 
         def declare(function: Function) -> WeaveCommand:
-            declared = command(name, needs=self.needs, runs=runs)(function)
+            declared = command(name, needs=self.needs)(function)
             declared.group_name = self.name
             self.add_command(declared)
             return declared

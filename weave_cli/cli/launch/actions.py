@@ -6,7 +6,6 @@ import os
 import sys
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from functools import partial
 from typing import Any, Final
 
 import click
@@ -62,45 +61,8 @@ def _open_session(*, dry_run: bool) -> Iterator[Session]:
         yield Session(docker, LOCAL_HOST, settings, progress, show_error, is_dry_run=dry_run)
 
 
-def relaunch(*, recreate: tuple[Component, ...], force: bool, dry_run: bool, **values: Any) -> None:
-    options = _read_options(values)
-    with _open_session(dry_run=dry_run) as session:
-        change = prepare_relaunch(session, options, recreate, force=force)
-        if dry_run:
-            _check_listed_networks(options, _read_config().router_settings(session.settings))
-            print_dry_run(change.plan.list_actions())
-            return
-        ids = change.apply()
-        settings = _read_config().router_settings(session.settings)
-    _check_listed_networks(options, settings)
-    emit_launched(router=ids.get("router"), plugin=ids.get("plugin"), proxy=ids.get("proxy"))
-    _show_summary(settings, ids, invites=options.encrypt)
-
-
-def launch_plugin(*, managed: bool, dry_run: bool, **values: Any) -> None:
-    if not managed:
-        launch(only="plugin", dry_run=dry_run, **values)
-        return
-    options = _read_options(values)
-    given = [*options.daemon_values, flags.NO_RESTART] if options.no_restart else options.daemon_values
-    if refused := [flag for flag in given if flag not in NAMES["swarm-plugin"]]:
-        raise click.UsageError(
-            f"{refused[0]} cannot be used with --managed: Docker runs that plugin, without a network.",
-            click.get_current_context(),
-        )
-    with _open_session(dry_run=dry_run) as session:
-        change = prepare_managed(session, options)
-        if dry_run:
-            print_dry_run(change.plan.list_actions())
-            return
-        change.apply()
-        plugin_id = get_managed_id(session.client)
-    emit_launched(swarm_plugin=plugin_id, text=f"{plugin_id}\n")
-
-
-def launch(*, dry_run: bool, only: Component | None = None, **values: Any) -> None:
-    """Launch all enabled daemons, or `only` one. values: click's other parameters."""
-    options = _read_options(values)
+def launch(options: LaunchOptions, *, only: Component | None = None, dry_run: bool) -> None:
+    """Launch all enabled daemons, or `only` one."""
     with _open_session(dry_run=dry_run) as session:
         change = prepare_launch(session, options, only)
         if dry_run:
@@ -122,26 +84,54 @@ def launch(*, dry_run: bool, only: Component | None = None, **values: Any) -> No
         )
 
 
-launch_router = partial(launch, only="router")
-launch_proxy = partial(launch, only="proxy")
+def relaunch(options: LaunchOptions, *, recreate: Collection[Component], force: bool, dry_run: bool) -> None:
+    with _open_session(dry_run=dry_run) as session:
+        change = prepare_relaunch(session, options, recreate, force=force)
+        if dry_run:
+            _check_listed_networks(options, _read_config().router_settings(session.settings))
+            print_dry_run(change.plan.list_actions())
+            return
+        ids = change.apply()
+        settings = _read_config().router_settings(session.settings)
+    _check_listed_networks(options, settings)
+    emit_launched(router=ids.get("router"), plugin=ids.get("plugin"), proxy=ids.get("proxy"))
+    _show_summary(settings, ids, invites=options.encrypt)
+
+
+def launch_managed_plugin(options: LaunchOptions, *, dry_run: bool) -> None:
+    given = [*options.daemon_values, flags.NO_RESTART] if options.no_restart else options.daemon_values
+    if refused := [flag for flag in given if flag not in NAMES["swarm-plugin"]]:
+        raise click.UsageError(
+            f"{refused[0]} cannot be used with --managed: Docker runs that plugin, without a network.",
+            click.get_current_context(),
+        )
+    with _open_session(dry_run=dry_run) as session:
+        change = prepare_managed(session, options)
+        if dry_run:
+            print_dry_run(change.plan.list_actions())
+            return
+        change.apply()
+        plugin_id = get_managed_id(session.client)
+    emit_launched(swarm_plugin=plugin_id, text=f"{plugin_id}\n")
 
 
 def _read_config() -> HostConfig:
     return read_config() or HostConfig()
 
 
-def _read_options(values: dict[str, Any]) -> LaunchOptions:
-    _warn_about_repeated_lists(click.get_current_context().meta[ARGUMENTS])
-    has_router = "join" in values
-    text = values.pop("join", None)
-    path = values.pop("join_file", None)
-    unset = click.get_current_context().meta[FALSE_FLAGS].union(map(parse_name, values.pop("unset", ())))
-    options = make_launch_options(**values, unset=unset)
+def read_options(parameters: dict[str, Any]) -> LaunchOptions:
+    """Check click's parameters and convert them, for `pass_launch_options`."""
+    context = click.get_current_context()
+    _warn_about_repeated_lists(context.meta[ARGUMENTS])
+    has_router = "join" in parameters
+    text = parameters.pop("join", None)
+    path = parameters.pop("join_file", None)
+    unset = context.meta[FALSE_FLAGS].union(map(parse_name, parameters.pop("unset", ())))
+    options = make_launch_options(**parameters, unset=unset)
     if has_router:
         options = add_token(options, text, path)
     if options.has(flags.RESUME) and options.peers:
-        message = f"--resume cannot be used with peers: {' '.join(options.peers)}"
-        raise click.UsageError(message, click.get_current_context())
+        raise click.UsageError(f"--resume cannot be used with peers: {' '.join(options.peers)}", context)
     for peer in options.peers:
         split_target(peer)  # rejects an invalid peer before anything is started
     return options

@@ -1,7 +1,4 @@
-"""The click command class of the launch commands: handles Weave Net's options and local password files.
-
-Unlike in Weave Net, options may also follow the addresses of peers.
-"""
+"""The click command class of the launch commands: handles Weave Net's options and local password files."""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import click
 
@@ -12,6 +12,7 @@ from weave_cli.cli.launch.command_class import LaunchCommand
 from weave_cli.cli.launch.options import (
     daemon_options,
     launch_proxy_options,
+    pass_launch_options,
     peers_argument,
     plugin_options,
     proxy_options,
@@ -19,10 +20,13 @@ from weave_cli.cli.launch.options import (
     wait_option,
 )
 
+if TYPE_CHECKING:
+    from weave_cli.deploy.launch_options import Component, LaunchOptions
+
 _DAEMONS: Final = ("router", "plugin", "proxy")
 
 
-@command("launch", kind=LaunchCommand, runs="launch.actions:launch")
+@command("launch", kind=LaunchCommand)
 @router_options
 @plugin_options
 @launch_proxy_options
@@ -30,7 +34,8 @@ _DAEMONS: Final = ("router", "plugin", "proxy")
 @wait_option
 @dry_run_option
 @peers_argument
-def launch() -> None:
+@pass_launch_options
+def launch(options: LaunchOptions, *, dry_run: bool) -> None:
     """Start weave on this host, or join a mesh.
 
     Starts the router, the network plugin and the Docker API proxy. A plugin or proxy that is already running
@@ -50,9 +55,12 @@ def launch() -> None:
     Without --resume, a launch may drop stored options, and then warns. The exact rules are in the manual, in
     docs/reference/configuration.md.
     """
+    from weave_cli.cli.launch import actions
+
+    actions.launch(options, dry_run=dry_run)
 
 
-@command("relaunch", kind=LaunchCommand, runs="launch.actions:relaunch")
+@command("relaunch", kind=LaunchCommand)
 @click.option(
     "--unset",
     multiple=True,
@@ -76,7 +84,8 @@ def launch() -> None:
 @plugin_options
 @launch_proxy_options
 @daemon_options
-def relaunch() -> None:
+@pass_launch_options
+def relaunch(options: LaunchOptions, *, recreate: tuple[Component, ...], force: bool, dry_run: bool) -> None:
     """Change options, or upgrade the running daemons.
 
     Changes only the options that you give, and the environment variables that you set, such as WEAVE_MTU. All
@@ -91,28 +100,36 @@ def relaunch() -> None:
 
     To change peers, use 'weave connect' and 'weave forget'.
     """
+    from weave_cli.cli.launch import actions
+
+    actions.relaunch(options, recreate=recreate, force=force, dry_run=dry_run)
 
 
-@command("launch-router", kind=LaunchCommand, runs="launch.actions:launch_router")
+@command("launch-router", kind=LaunchCommand)
 @router_options
 @daemon_options
 @wait_option
 @dry_run_option
 @peers_argument
-def launch_router() -> None:
+@pass_launch_options
+def launch_router(options: LaunchOptions, *, dry_run: bool) -> None:
     """Start the router only.
 
     Prints the container ID. PEER is the address or name of another host, with :PORT if its port is not this
     host's.
     """
+    from weave_cli.cli.launch import actions
+
+    actions.launch(options, only="router", dry_run=dry_run)
 
 
-@command("launch-plugin", kind=LaunchCommand, runs="launch.actions:launch_plugin")
+@command("launch-plugin", kind=LaunchCommand)
 @click.option("--managed", is_flag=True, help="Install the managed plugin for Docker swarm instead")
 @plugin_options
 @daemon_options
 @dry_run_option
-def launch_plugin() -> None:
+@pass_launch_options
+def launch_plugin(options: LaunchOptions, *, managed: bool, dry_run: bool) -> None:
     """Start the network plugin only.
 
     Prints the container ID. A plugin that is already running is left as it is.
@@ -122,24 +139,34 @@ def launch_plugin() -> None:
     containers on a manager: 'docker network create --driver weave:swarm --attachable NAME'. Both plugins
     can run on one host.
     """
+    from weave_cli.cli.launch import actions
+
+    if managed:
+        actions.launch_managed_plugin(options, dry_run=dry_run)
+    else:
+        actions.launch(options, only="plugin", dry_run=dry_run)
 
 
-@command("launch-proxy", kind=LaunchCommand, runs="launch.actions:launch_proxy")
+@command("launch-proxy", kind=LaunchCommand)
 @proxy_options
 @daemon_options
 @dry_run_option
-def launch_proxy() -> None:
+@pass_launch_options
+def launch_proxy(options: LaunchOptions, *, dry_run: bool) -> None:
     """Start the Docker API proxy only.
 
     Containers created through it without --net, as after 'eval $(weave env)', are on the network before their
     programs start. Their variable WEAVE_CIDR sets the addresses; 'none' keeps a container off the network.
     """
+    from weave_cli.cli.launch import actions
+
+    actions.launch(options, only="proxy", dry_run=dry_run)
 
 
-@command("install-service", runs="launch.actions:install_service")
+@command("install-service")
 @click.option("--uninstall", is_flag=True, help="Remove the units and run containers again")
 @click.option("--dry-run", is_flag=True, help="Print the files instead of writing them")
-def install_service() -> None:
+def install_service(*, uninstall: bool, dry_run: bool) -> None:
     """Run the router and plugin as systemd services.
 
     With services, weave is up before Docker starts your containers.
@@ -150,3 +177,6 @@ def install_service() -> None:
 
     If the services are already installed, the command updates their units and restarts the services.
     """
+    from weave_cli.cli.launch import actions
+
+    actions.install_service(uninstall=uninstall, dry_run=dry_run)

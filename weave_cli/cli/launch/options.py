@@ -6,9 +6,10 @@ commands themselves, and are fields of `LaunchOptions`.
 
 from __future__ import annotations
 
+import inspect
 from collections.abc import Callable, Iterator
-from functools import reduce
-from typing import Any, Final
+from functools import reduce, wraps
+from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec
 
 import click
 
@@ -21,9 +22,27 @@ from weave_cli.daemon.plugin_options import PluginOptions
 from weave_cli.daemon.proxy_options import ProxyOptions
 from weave_cli.daemon.router_options import RouterOptions
 
+if TYPE_CHECKING:
+    from weave_cli.deploy.launch_options import LaunchOptions
+
+_P = ParamSpec("_P")
 _Decorator = Callable[[Any], Any]
 
 _COMPLETIONS: Final = {"--mesh-network-name": complete_from(weave_networks)}
+
+
+def pass_launch_options(function: Callable[Concatenate[LaunchOptions, _P], None]) -> Callable[_P, None]:
+    """Pass a command one `LaunchOptions`, made of all the parameters that its signature does not name."""
+
+    @wraps(function)
+    def call(*args: _P.args, **kwargs: _P.kwargs) -> None:
+        from weave_cli.cli.launch import actions
+
+        named = inspect.signature(function).parameters
+        others = {name: kwargs.pop(name) for name in list(kwargs) if name not in named}
+        function(actions.read_options(others), *args, **kwargs)
+
+    return call
 
 
 def stack(*options: _Decorator) -> Callable[[Function], Function]:

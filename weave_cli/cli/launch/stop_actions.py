@@ -40,18 +40,6 @@ def _advise_resume(session: Session, launch: str) -> None:
             )
 
 
-def stop_router(*, dry_run: bool) -> None:
-    stop(dry_run=dry_run, only="router")
-
-
-def stop_plugin(*, dry_run: bool) -> None:
-    stop(dry_run=dry_run, only="plugin")
-
-
-def stop_proxy(*, dry_run: bool) -> None:
-    stop(dry_run=dry_run, only="proxy")
-
-
 def reset(*, force: bool, keep_config: bool, dry_run: bool) -> None:
     with _open_session(dry_run=dry_run, waits_for_docker=True) as session:
         edits = () if keep_config else dns_default.plan_reset(session.reporter)

@@ -8,9 +8,9 @@ from weave_cli.cli.framework.command import command
 from weave_cli.cli.framework.output_options import dry_run_option
 
 
-@command("stop", runs="launch.stop_actions:stop")
+@command("stop")
 @dry_run_option
-def stop() -> None:
+def stop(*, dry_run: bool) -> None:
     """Stop weave on this host.
 
     Stops the router, plugin and proxy. It is not an error if nothing is running.
@@ -24,30 +24,42 @@ def stop() -> None:
 
     If you have installed a new build, 'weave stop' builds its image before it stops anything.
     """
+    from weave_cli.cli.launch import stop_actions
+
+    stop_actions.stop(dry_run=dry_run)
 
 
-@command("stop-router", runs="launch.stop_actions:stop_router")
+@command("stop-router")
 @dry_run_option
-def stop_router() -> None:
+def stop_router(*, dry_run: bool) -> None:
     """Stop the router only."""
+    from weave_cli.cli.launch import stop_actions
+
+    stop_actions.stop(only="router", dry_run=dry_run)
 
 
-@command("stop-plugin", runs="launch.stop_actions:stop_plugin")
+@command("stop-plugin")
 @dry_run_option
-def stop_plugin() -> None:
+def stop_plugin(*, dry_run: bool) -> None:
     """Stop the network plugin only.
 
     Also removes the Docker network 'weave' and disables the managed plugin, unless they are in use.
     """
+    from weave_cli.cli.launch import stop_actions
+
+    stop_actions.stop(only="plugin", dry_run=dry_run)
 
 
-@command("stop-proxy", runs="launch.stop_actions:stop_proxy")
+@command("stop-proxy")
 @dry_run_option
-def stop_proxy() -> None:
+def stop_proxy(*, dry_run: bool) -> None:
     """Stop the Docker API proxy only."""
+    from weave_cli.cli.launch import stop_actions
+
+    stop_actions.stop(only="proxy", dry_run=dry_run)
 
 
-@command("reset", runs="launch.stop_actions:reset")
+@command("reset")
 @click.option(
     "--force",
     is_flag=True,
@@ -55,7 +67,7 @@ def stop_proxy() -> None:
 )
 @click.option("--keep-config", is_flag=True, help="Keep options, peers and membership for 'weave relaunch'")
 @dry_run_option
-def reset() -> None:
+def reset(*, force: bool, keep_config: bool, dry_run: bool) -> None:
     """Leave the mesh and remove weave's daemons and data.
 
     Hands this host's addresses over to other hosts if the router is running. Then removes the router, plugin,
@@ -73,3 +85,6 @@ def reset() -> None:
     host stays in the mesh, and keeps its options and its secret. It forgets its addresses without handing
     them over. Afterwards, start weave again with 'weave relaunch'.
     """
+    from weave_cli.cli.launch import stop_actions
+
+    stop_actions.reset(force=force, keep_config=keep_config, dry_run=dry_run)

@@ -7,8 +7,6 @@ import sys
 import time
 from typing import Final
 
-import click
-
 from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import RouterError, UsageError
@@ -19,7 +17,6 @@ from weave_cli.cli.framework.output_options import get_output, print_dry_run
 from weave_cli.cli.output.console import format_list
 from weave_cli.deploy.router_call import call_router
 from weave_cli.deploy.status import read_report
-from weave_cli.net.addresses import split_target
 from weave_cli.net.join_advice import TAKE_BACK
 from weave_cli.router_api import members
 from weave_cli.router_api.error_reasons import RequestRefusedError
@@ -30,15 +27,6 @@ _HOUR_S: Final = 3600
 _RECLAIM_S: Final = 15.0
 _POLL_S: Final = 0.2
 _ID: Final = re.compile("[0-9a-f]{12}")
-
-
-def invite(
-    *, uses: int | None, expires: int | None, address: tuple[str, ...], dial: str | None, quiet: bool
-) -> None:
-    if click.get_current_context().invoked_subcommand is None:
-        for text in address if dial is None else (dial,):
-            split_target(text)
-        _create(read_settings(), uses or 1, expires or _HOUR_S, address, dial or "", is_quiet=quiet)
 
 
 def remove_invitations(*, ids: tuple[str, ...]) -> None:
@@ -54,7 +42,7 @@ def remove_invitations(*, ids: tuple[str, ...]) -> None:
         raise refusals[0]
 
 
-def _create(
+def create_invitation(
     settings: Settings, uses: int, lifetime_s: int, addresses: tuple[str, ...], dial: str, *, is_quiet: bool
 ) -> None:
     members.check_dial_options(dial, uses, addresses)

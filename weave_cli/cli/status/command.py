@@ -97,10 +97,13 @@ def status(*, topics: tuple[str, ...], watch: float | None, svg: str | None, dot
     return ExitStatus.SUCCESS if is_ready else ExitStatus.FAILURE
 
 
-@command("report", needs=Needs.ROUTER, runs="status.pages:report")
+@command("report", needs=Needs.ROUTER)
 @click.option("-f", "--format", "template", metavar="TEMPLATE", help="Format the report with a Go template")
-def report() -> None:
+def report(*, template: str | None) -> None:
     """Print the full state of the router as JSON.
 
     To print a part of it, use a template: weave report -f '{{.Router.Name}}'.
     """
+    from weave_cli.cli.status import pages
+
+    pages.report(template=template)

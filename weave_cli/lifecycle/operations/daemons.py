@@ -9,7 +9,7 @@ from weave_cli.deploy.host_config import HostConfig
 from weave_cli.deploy.launch_options import Component, Daemon, make_daemon
 from weave_cli.deploy.service_units import UNITS
 from weave_cli.lifecycle.checks.daemons import allow_older_clients, describe_daemon
-from weave_cli.lifecycle.operations.supervisors import Containers, Services, Supervisor
+from weave_cli.lifecycle.operations.supervisors import Containers, Services
 from weave_cli.lifecycle.session import LaunchSession, Session
 from weave_cli.router_api.sync import RouterClient
 
@@ -64,7 +64,7 @@ def find_restart_policy(config: HostConfig, name: Component) -> Values:
     return own_containers.choose_restart_policy(extra, restarts=not config.get(name, flags.NO_RESTART))
 
 
-def _choose_supervisor(session: Session, target: str) -> Supervisor:
+def _choose_supervisor(session: Session, target: str) -> Containers | Services:
     kind = Services if target in UNITS.values() else Containers
     return kind(session.client, session.host, session.settings, session.reporter)
 

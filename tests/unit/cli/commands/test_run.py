@@ -68,6 +68,7 @@ def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
     fake.add_container("box", status="running", pid=7)
     session = nullcontext((fake.client, _SETTINGS, FakeReporter()))
     monkeypatch.setattr("weave_cli.cli.commands.run_actions.docker_session", lambda: session)
+    monkeypatch.setattr("weave_cli.cli.framework.session.docker_session", lambda: session)
     return fake
 
 

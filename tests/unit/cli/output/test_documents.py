@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager
+from importlib import import_module
 from typing import Any
 from unittest.mock import Mock
 
@@ -13,12 +14,13 @@ import pytest
 from tests.documents import read_document
 from tests.fakes.router_http import CannedRouterApi
 from tests.vectors.load import load
+from weave_cli.attach import container
 from weave_cli.base.errors import RouterError
 from weave_cli.base.settings import read_settings
-from weave_cli.cli import root, setup_actions
-from weave_cli.cli.commands import dns_args, run_actions
+from weave_cli.cli import root, versions
 from weave_cli.cli.commands import expose_actions as expose
 from weave_cli.cli.commands.ps_actions import AttachedInterface
+from weave_cli.cli.framework import session
 from weave_cli.cli.launch import actions as launch
 from weave_cli.net.addresses import parse_cidr
 
@@ -51,6 +53,8 @@ def api(api: CannedRouterApi, monkeypatch: pytest.MonkeyPatch, report: dict[str,
 @pytest.fixture
 def host(monkeypatch: pytest.MonkeyPatch) -> None:
     """A host on which every change succeeds."""
+    for user in ("commands.run_actions", "framework.remote"):  # if imported later, they would keep the fakes
+        import_module(f"weave_cli.cli.{user}")
 
     @contextmanager
     def any_docker_session() -> Iterator[tuple[Any, Any, Any]]:
@@ -61,21 +65,21 @@ def host(monkeypatch: pytest.MonkeyPatch) -> None:
         yield None, None
 
     for module, name in (
-        (run_actions, "docker_session"),
+        (session, "docker_session"),
         (launch, "exclusive_session"),
     ):
         monkeypatch.setattr(module, name, any_docker_session)
-    monkeypatch.setattr(setup_actions, "any_docker_session", any_docker_session)
+    monkeypatch.setattr(session, "any_docker_session", any_docker_session)
     monkeypatch.setattr(expose, "root_session", root_session)
     for module, name in (
-        (run_actions, "attach"),
-        (run_actions, "detach"),
+        (container, "attach"),
+        (container, "detach"),
         (expose, "add_addresses"),
         (expose, "remove_addresses"),
     ):
         monkeypatch.setattr(module, name, lambda *_, **__: _CIDRS)
-    monkeypatch.setattr(setup_actions, "ensure_image", lambda *_: None)
-    monkeypatch.setattr(setup_actions, "find_foreign_architecture", lambda _: None)
+    monkeypatch.setattr("weave_cli.deploy.image.builder.ensure_image", lambda *_: None)
+    monkeypatch.setattr("weave_cli.deploy.image.architecture.find_foreign_architecture", lambda _: None)
     ids = {None: {"router": "1"}, "plugin": {"plugin": "2"}, "proxy": {"proxy": "3"}}
     monkeypatch.setattr(launch, "prepare_launch", lambda *args: Mock(apply=lambda: ids[args[-1]]))
 
@@ -227,7 +231,7 @@ def test_takeovers_are_reported_per_peer(api: CannedRouterApi, capsys: Captured)
 
 
 def test_names_and_arguments(monkeypatch: pytest.MonkeyPatch, capsys: Captured) -> None:
-    monkeypatch.setattr(dns_args, "make_dns_arguments", lambda *_: "--dns=1.2.3.4 --dns-search=.")
+    monkeypatch.setattr("weave_cli.attach.dns.make_dns_arguments", lambda *_: "--dns=1.2.3.4 --dns-search=.")
     monkeypatch.setattr("weave_cli.cli.commands.dns_actions.look_up_name", lambda *_: ["10.32.0.1"])
     monkeypatch.setenv("DOCKER_BRIDGE", "lo")
     assert _run_json(["dns-args"], capsys)["data"]["arguments"] == ["--dns=1.2.3.4", "--dns-search=."]
@@ -259,7 +263,7 @@ def test_bridge_type(
 
 
 def test_unknown_versions_are_null(monkeypatch: pytest.MonkeyPatch, capsys: Captured) -> None:
-    monkeypatch.setattr(setup_actions, "list_versions", lambda *_: iter([("router", "1.0")]))
+    monkeypatch.setattr(versions, "list_versions", lambda *_: iter([("router", "1.0")]))
     data = _run_json(["version"], capsys)["data"]
     assert (data["router"], data["plugin"]) == ("1.0", None) and data["script"]
 

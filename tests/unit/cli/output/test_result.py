@@ -99,8 +99,6 @@ def test_interrupts_and_bugs_produce_a_document(
 def test_arguments_for_docker_are_not_parsed(
     arguments: Sequence[str], monkeypatch: pytest.MonkeyPatch, capsys: Captured
 ) -> None:
-    monkeypatch.setattr(
-        "weave_cli.cli.commands.dns_args.make_dns_arguments", lambda given, *_: " ".join(given)
-    )
+    monkeypatch.setattr("weave_cli.attach.dns.make_dns_arguments", lambda given, *_: " ".join(given))
     assert root.run(arguments) == 0
     assert capsys.readouterr() == (" ".join(arguments[1:]), "")

@@ -20,7 +20,7 @@ def _is_host(host: str) -> bool:
     return host.lower() != "test" and not host.startswith("-")
 
 
-@command("connectivity", runs="doctor.actions:connectivity")
+@command("connectivity")
 @click.argument("action", metavar="test", type=click.Choice(["test"]))
 @click.option(
     "--hosts",
@@ -33,7 +33,7 @@ def _is_host(host: str) -> bool:
     shell_complete=complete_from(other_hosts),
     help="Also test connections to other hosts: those named, or all",
 )
-def connectivity() -> None:
+def connectivity(*, action: str, hosts: tuple[str, ...] | None) -> int:
     """Test connections between containers.
 
     Starts two temporary containers on this host, tests ping, UDP, TCP, full-size packets, multicast and DNS
@@ -48,3 +48,6 @@ def connectivity() -> None:
     Exit status: 0 all tests passed, 10 they passed but traffic takes the slow path, 11 a test failed, 1 the
     tests could not run.
     """
+    from weave_cli.cli.doctor import actions
+
+    return actions.connectivity(action=action, hosts=hosts)

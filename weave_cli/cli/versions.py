@@ -1,32 +1,16 @@
-"""Builds the image, and prints the versions of weave and its daemons."""
+"""Prints the versions of weave and its daemons."""
 
 from __future__ import annotations
 
-import platform
 from contextlib import nullcontext, suppress
 
 from weave_cli import __version__
 from weave_cli.base.errors import WeaveError
 from weave_cli.base.settings import read_settings
-from weave_cli.cli.framework.engine_check import check_engine
 from weave_cli.cli.framework.output_options import get_output
-from weave_cli.cli.framework.remote import ensure_helper_image
-from weave_cli.cli.framework.session import any_docker_session
 from weave_cli.cli.output.progress import Progress
 from weave_cli.deploy.builds import SWARM_PLUGIN, list_versions, warn_about_outdated
-from weave_cli.deploy.image.architecture import find_foreign_architecture
-from weave_cli.deploy.image.builder import ensure_image
 from weave_cli.deploy.proxy_bypass import bypass_proxy
-
-
-def setup() -> None:
-    bypass_proxy(read_settings())
-    with any_docker_session() as (docker, settings, progress):
-        check_engine(settings, get_output().notice)
-        if platform.system() == "Linux" and not find_foreign_architecture(settings):
-            ensure_image(docker, progress)
-        else:  # cannot build the image, but the Docker host may have it
-            ensure_helper_image(settings, progress)
 
 
 def show_versions(*, needs_docker: bool = True) -> None:
