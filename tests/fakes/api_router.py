@@ -33,7 +33,7 @@ from weave_cli.router.datapath.isolated_networks import IsolatedNetworkManager
 from weave_cli.router.datapath.sleeve.tap_fdb import TapFdb
 from weave_cli.router.discovery.subsystem import DiscoverySubsystem
 from weave_cli.router.dns.records.replication import RecordReplicator
-from weave_cli.router.dns.registry.recovery import RecoveringNames
+from weave_cli.router.dns.registry.previous_names import RecoveringNames
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.registry.stored_names import PersistentNames
 from weave_cli.router.dns.reporting import report_names

@@ -182,7 +182,7 @@ class Mesh:
             "peers.configured_peers.is_own_address": lambda _: False,
             "peers.configured_peers.lacks_family": lambda _: False,
             "peers.transport.lacks_family": lambda _: False,
-            "ipam.address_recovery._list_in_use": list,
+            "ipam.unrecorded_addresses._list_in_use": list,
             "datapath.datapath.DataPath.use_ipv6": _ignore,
             "datapath.mtu.service.find_container_mtu": lambda _: 0,
             "datapath.mtu.service.read_bridge": _ignore,

@@ -21,7 +21,7 @@ _CALLERS = """
 attach.address_claims attach.addresses.observation attach.container attach.dns attach.records
 deploy.gateway_isolator
 deploy.new_gateway
-plugin.gateway_keeper plugin.ipam.local_endpoints plugin.multicast_routes plugin.recovery.lost_interfaces
+plugin.gateway_keeper plugin.ipam.local_endpoints plugin.multicast_routes plugin.lost_interfaces
 plugin.registrar plugin.shared_networks plugin.veth_pairs plugin.wiring
 proxy.mtu_keeper proxy.registrar proxy.rewriting.attacher proxy.rewriting.exchanges
 """.split()

@@ -9,7 +9,7 @@ from weave_cli.base.clock import read_steady
 from weave_cli.router.dns.records.resolver import NameResolver
 from weave_cli.router.dns.records.table import RecordTable
 from weave_cli.router.dns.registry.filters import Subnets
-from weave_cli.router.dns.registry.recovery import RecoveringNames
+from weave_cli.router.dns.registry.previous_names import RecoveringNames
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.registry.resolution import Client, Question, Resolution
 

@@ -28,7 +28,7 @@ _OTHER_CLOCKS = {
         "lifecycle/membership/join_client.py": "sent",
         "lifecycle/reset.py": "compared with Docker's times",
         "plugin/hosts_files.py": "compared with the times of files",
-        "plugin/recovery/failure_times.py": "compared with Docker's times",
+        "plugin/failed_starts/failure_times.py": "compared with Docker's times",
         "router/datapath/sleeve/tap_ports.py": "shown",
         "router/http/discovery_api.py": "sent",
     },

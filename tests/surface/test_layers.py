@@ -205,7 +205,7 @@ PURE = (
     "weave_cli.router.dns.registry.entries",
     "weave_cli.router.dns.registry.filters",
     "weave_cli.router.dns.registry.gossip",
-    "weave_cli.router.dns.registry.recovery",
+    "weave_cli.router.dns.registry.previous_names",
     "weave_cli.router.dns.registry.registry",
     "weave_cli.router.dns.registry.resolution",
     "weave_cli.router.dns.registry.table",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 
 from weave_cli.engine.dependencies import sort_dependencies_first
-from weave_cli.engine.recovery import FailedContainer
+from weave_cli.engine.failed_starts import FailedContainer
 
 
 def list_stages(containers: Iterable[FailedContainer]) -> Iterator[list[FailedContainer]]:

@@ -21,7 +21,7 @@ from weave_cli.deploy.observation import find_component
 from weave_cli.deploy.service_units import UNITS
 from weave_cli.deploy.stored_limit import list_only_networks
 from weave_cli.engine.docker_retry import DockerRetry
-from weave_cli.lifecycle import foreign, goals, notices, record, recovery
+from weave_cli.lifecycle import foreign, goals, interrupted_changes, notices, record
 from weave_cli.lifecycle.checks import daemons as checks
 from weave_cli.lifecycle.checks.proxy import find_proxy_obstacle
 from weave_cli.lifecycle.executor import execute
@@ -92,13 +92,13 @@ class Change:
                 if isinstance(error, Interrupted) and not is_rolled_back:
                     error.outcome = INCOMPLETE
                 raise
-            if failure := recovery.conclude(session, self.plan.finish):
+            if failure := interrupted_changes.conclude(session, self.plan.finish):
                 raise failure
 
     def _roll_back(self, session: LaunchSession) -> bool:
         """Restore as much as possible, and return whether that was everything."""
         try:
-            failure = recovery.roll_back(session, self.plan.transaction, self.state.config)
+            failure = interrupted_changes.roll_back(session, self.plan.transaction, self.state.config)
         except WeaveError as error:
             failure = error
         if failure:
@@ -134,7 +134,7 @@ def _recover_and_plan(
     if not may_rename_router or goals.keeps_stored_options(config, options, "router"):
         session = replace(session, settings=use_stored_name(session.settings, config))
     state = observe(session.client, session.settings, config, session.components)
-    interrupted = recovery.find_transaction(session, state)
+    interrupted = interrupted_changes.find_transaction(session, state)
     state, unrestored = _recover(session, state, interrupted)
     enrolment = Enrolment(session.client, session.settings, options, session.reporter)
     request = goals.LaunchRequest(options, session.settings, state, enrolment, session.reporter, interrupted)
@@ -167,7 +167,7 @@ def _recover(
         session.reporter.notice("An earlier change is incomplete, and would be finished or undone first.")
         return state, None
     with uninterruptible(INCOMPLETE):
-        error = recovery.recover(session, transaction)
+        error = interrupted_changes.recover(session, transaction)
     config = find_config(session.client, session.settings)
     state = observe(session.client, session.settings, config, session.components)
     if error is None:
@@ -243,7 +243,7 @@ def prepare_stop(session: Session, only: Component | None = None) -> list[Step]:
     session = _select_daemons(session, only)
     if not session.is_dry_run:
         try:
-            recovery.recover_host(session)
+            interrupted_changes.recover_host(session)
         except WeaveError as error:
             if record.exists():
                 session.reporter.notice(f"WARNING: an earlier change is incomplete: {error.message}")

@@ -32,6 +32,7 @@ from weave_cli.engine.client import Docker, read_engine_facts
 from weave_cli.engine.errors import QueryError
 from weave_cli.engine.events import Event, NetworkEvent
 from weave_cli.engine.facts import Facts
+from weave_cli.engine.failed_starts import STARTS_LATER
 from weave_cli.engine.gateway_settings import (
     NAME_OPTION,
     Creator,
@@ -41,7 +42,6 @@ from weave_cli.engine.gateway_settings import (
     list_differences,
     read_options,
 )
-from weave_cli.engine.recovery import STARTS_LATER
 from weave_cli.host.changes import open_firewall_events, receive_firewall_change, receive_pending
 from weave_cli.host.firewall.gateway_isolation import ensure_isolation, remove_isolation
 from weave_cli.host.netlink.links import find_link

@@ -36,8 +36,8 @@ from weave_cli.plugin.ipam.local_endpoints import LocalEndpoints
 from weave_cli.plugin.ipam.remote_conflicts import RemoteConflicts
 from weave_cli.plugin.joins import Joins
 from weave_cli.plugin.journal import Journal
+from weave_cli.plugin.orphans import Cleaner
 from weave_cli.plugin.protocol import CreateEndpointRequest, Reply
-from weave_cli.plugin.recovery.cleanup import Cleaner
 from weave_cli.plugin.server import DEADLINE_S, CallHandler, always
 from weave_cli.plugin.shared_networks import SharedNetworks
 from weave_cli.plugin.veth_pairs import VethPairs

@@ -31,13 +31,15 @@ from weave_cli.daemon.tasks import Tasks, cancel
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.client import read_engine_facts
 from weave_cli.engine.events import Event
+from weave_cli.engine.failed_starts import WAS_RESTARTED
 from weave_cli.engine.plugin_handshake import ACTIVATE
-from weave_cli.engine.recovery import WAS_RESTARTED
 from weave_cli.host.devices.bridge_addresses import list_addresses_or_warn
 from weave_cli.host.system.firewall_lock import keep_lock_shared
 from weave_cli.host.system.host_names import keep_copies_current
 from weave_cli.host.system.run_directory import keep_router_linked
 from weave_cli.plugin.docker_networks import DefaultNetwork
+from weave_cli.plugin.failed_starts.container_restarter import ContainerRestarter
+from weave_cli.plugin.failed_starts.fingerprints import read_fingerprints, save_fingerprints
 from weave_cli.plugin.gateway_keeper import GatewayKeeper
 from weave_cli.plugin.hosts_files import HostsFiles
 from weave_cli.plugin.ipam.foreign_endpoints import ForeignEndpoints
@@ -50,10 +52,8 @@ from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.lan_members import LanMembers
 from weave_cli.plugin.listener import DriverSocket
 from weave_cli.plugin.network_driver import Admission, NetworkDriver, UnusedDevices
+from weave_cli.plugin.orphans import Cleaner
 from weave_cli.plugin.protocol import has_body
-from weave_cli.plugin.recovery.cleanup import Cleaner
-from weave_cli.plugin.recovery.container_restarter import ContainerRestarter
-from weave_cli.plugin.recovery.fingerprints import read_fingerprints, save_fingerprints
 from weave_cli.plugin.registrar import PluginRegistrar
 from weave_cli.plugin.server import CallHandler, DriverServer, always
 from weave_cli.plugin.shared_networks import SharedNetworks

@@ -16,7 +16,7 @@ from tests.fakes.docker_daemon import DockerDaemon
 from tests.fakes.docker_server import DockerServer
 from tests.lab.matrix import on_engines
 from weave_cli.base.names import guest_link, host_link
-from weave_cli.engine import events, recovery
+from weave_cli.engine import events, failed_starts
 from weave_cli.engine.docker_network import decode_network
 from weave_cli.engine.facts import read_endpoints, read_running
 from weave_cli.engine.gateway_settings import find_creator
@@ -200,8 +200,8 @@ class Play:
         return (
             *(details["Name"], details["Args"], details["HostConfig"]["NetworkMode"]),
             *(state["Status"], state["ExitCode"], running and running.has_exited_before),
-            recovery.failed_without_plugin(details),
-            bool(recovery._NEEDED_STOPPED.search(state["Error"])),
+            failed_starts.failed_without_plugin(details),
+            bool(failed_starts._NEEDED_STOPPED.search(state["Error"])),
             _describe_endpoints(details),
             [line for line in hosts.splitlines() if "10.32." in line and details["Name"] == "/web"],
         )

@@ -39,9 +39,9 @@ from weave_cli.lifecycle.transaction import Goal, Phase, Snapshot, Transaction
 from weave_cli.net.addresses import parse_any_address, parse_cidr
 from weave_cli.net.host_keys import HostKey
 from weave_cli.net.network_config import NetworkConfig
+from weave_cli.plugin import lost_interfaces
 from weave_cli.plugin.journal import Endpoint, Journal
 from weave_cli.plugin.multicast_routes import MulticastRoute
-from weave_cli.plugin.recovery import lost_interfaces
 from weave_cli.router.datapath.exposures import decode_exposures, encode_exposures
 from weave_cli.router.discovery.storage import Storage
 from weave_cli.router.dns.records.replication import FormerRecords

@@ -23,7 +23,7 @@ from weave_cli.deploy.specs import find_option
 from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.engine.networks import create_network
 from weave_cli.host.system import systemd
-from weave_cli.lifecycle import change, executor, recovery
+from weave_cli.lifecycle import change, executor, interrupted_changes
 from weave_cli.lifecycle.pending import read_pending
 from weave_cli.lifecycle.session import Session
 from weave_cli.router_api.sync import RouterClient
@@ -154,7 +154,7 @@ class Machine:
 
     def run_recovery_job(self, is_last_attempt=False):
         if self.has_job:
-            recovery.run_job(self.session, is_last_attempt=is_last_attempt)
+            interrupted_changes.run_job(self.session, is_last_attempt=is_last_attempt)
 
     def reboot(self):
         self.active = {}

@@ -59,7 +59,8 @@ def test_the_job_gives_up_but_waits_for_docker(mocker):
     mocker.patch("time.sleep")
     mocker.patch("weave_cli.engine.client.open_docker", side_effect=[DockerError("down")] * 9 + [None] * 9)
     job = mocker.patch(
-        "weave_cli.lifecycle.recovery.run_job", side_effect=lambda _, is_last_attempt: is_last_attempt
+        "weave_cli.lifecycle.interrupted_changes.run_job",
+        side_effect=lambda _, is_last_attempt: is_last_attempt,
     )
     recovery_main.main()
     assert job.call_count == 5

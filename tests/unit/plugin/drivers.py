@@ -29,8 +29,8 @@ from weave_cli.plugin.joins import Joins
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.lan_members import LanMembers
 from weave_cli.plugin.network_driver import Admission, NetworkDriver, UnusedDevices
+from weave_cli.plugin.orphans import Cleaner
 from weave_cli.plugin.protocol import Pool
-from weave_cli.plugin.recovery.cleanup import Cleaner
 from weave_cli.plugin.shared_networks import SharedNetworks
 from weave_cli.router_api.aio import AsyncRouterClient
 

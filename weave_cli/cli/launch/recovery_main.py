@@ -34,8 +34,8 @@ def main() -> None:
 def _attempt(progress: Progress, *, is_last: bool) -> bool:
     # Imported late: the job is normally removed while it waits.
     from weave_cli.engine.client import open_docker
+    from weave_cli.lifecycle.interrupted_changes import run_job
     from weave_cli.lifecycle.local_host import LOCAL_HOST
-    from weave_cli.lifecycle.recovery import run_job
     from weave_cli.lifecycle.session import Session
 
     settings = read_settings().with_launch_variables({})

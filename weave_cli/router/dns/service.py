@@ -11,7 +11,7 @@ from weave_cli.host.devices.container_links import map_container_addresses
 from weave_cli.net.addresses import Address, Cidr
 from weave_cli.router.dns.records.replication import RecordReplicator
 from weave_cli.router.dns.registry.entries import NameEntry, is_in_domain
-from weave_cli.router.dns.registry.recovery import RecoveringNames
+from weave_cli.router.dns.registry.previous_names import RecoveringNames
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.registry.stored_names import PersistentName, PersistentNames
 from weave_cli.router.dns.server.server import DnsServer

@@ -18,7 +18,7 @@ from weave_cli.router.dns.records.replication import RecordReplicator
 from weave_cli.router.dns.records.resolver import NameResolver
 from weave_cli.router.dns.records.snapshot import save_record_snapshot, take_record_snapshot
 from weave_cli.router.dns.records.stored_services import StoredServices
-from weave_cli.router.dns.registry.recovery import RecoveringNames
+from weave_cli.router.dns.registry.previous_names import RecoveringNames
 from weave_cli.router.dns.registry.registry import CHANNEL, CHANNEL6, NameRegistry
 from weave_cli.router.dns.registry.stored_names import PersistentNames, save_name_snapshot, take_name_snapshot
 from weave_cli.router.dns.reporting import report_listed_networks, report_names

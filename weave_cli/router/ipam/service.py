@@ -22,7 +22,6 @@ from weave_cli.base.names import ANONYMOUS_OWNER, PeerName
 from weave_cli.net.addresses import Address, Cidr, Range, format_address, parse_address
 from weave_cli.net.network_definition import Definition
 from weave_cli.router.ipam.address_pool import owner_name
-from weave_cli.router.ipam.address_recovery import AddressRecovery
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.ipam.operations import (
     Cancelled,
@@ -33,6 +32,7 @@ from weave_cli.router.ipam.operations import (
     is_anonymous_owner,
 )
 from weave_cli.router.ipam.ring import single_address
+from weave_cli.router.ipam.unrecorded_addresses import UnrecordedAddresses
 from weave_cli.router.networks.hazards import Hazard
 from weave_cli.router.networks.placement import SubnetOffsets, shift
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
@@ -70,7 +70,7 @@ class AllocatorService:
         self.default_subnet = allocator.default_subnet
         self._clock = clock
         self._pump = pump
-        self.recovery = AddressRecovery(allocator, clock, pump)
+        self.unrecorded = UnrecordedAddresses(allocator, clock, pump)
         self._request_numbers = itertools.count(1)
         self._waiting: dict[int, asyncio.Future[Succeeded | Cancelled]] = {}
         self._late_claims: dict[int, str] = {}
@@ -109,7 +109,7 @@ class AllocatorService:
         try:
             if _is_anonymous(ident) and not is_in_use:
                 self._check_safe(allocated, offset)
-            self.recovery.before_claim(cidr.address, is_in_use=is_in_use)
+            self.unrecorded.before_claim(cidr.address, is_in_use=is_in_use)
             request = next(self._request_numbers)
             claim = PendingClaim(
                 request,
@@ -169,7 +169,7 @@ class AllocatorService:
 
     def free(self, ident: str, address: Address) -> None:
         offset = self._find_offset(ident, single_address(address))
-        if not self.recovery.intercept_release(owner_name(ident, address), address):
+        if not self.unrecorded.intercept_release(owner_name(ident, address), address):
             owner = format_address(address) if offset else ident
             self._cancel_late_claims(owner)
             had_former = self._drop_former_counterparts(address, offset) if offset else False
@@ -180,7 +180,7 @@ class AllocatorService:
     def delete(self, ident: str, *, reuse_last: bool = False) -> None:
         self._cancel_late_claims(ident)
         cidrs = self._allocator.cidrs_of(ident)
-        intercepted = [cidr for cidr in cidrs if self.recovery.intercept_release(ident, cidr.address)]
+        intercepted = [cidr for cidr in cidrs if self.unrecorded.intercept_release(ident, cidr.address)]
         if not intercepted or len(intercepted) < len(cidrs):
             self._allocator.delete(ident, self._clock(), reuse_last=reuse_last)
         self._pump()
@@ -258,7 +258,7 @@ class AllocatorService:
             if not future.done():
                 future.set_result(Cancelled(request))
         self._waiting.clear()
-        self.recovery.stop()
+        self.unrecorded.stop()
 
     def _read_networks(self) -> None:
         networks = list(self._list_networks())

@@ -217,10 +217,10 @@ class IpamSubsystem(NoIpam):
         ]
 
     async def start(self) -> None:
-        await self.service.recovery.start(is_new_database=self._journal.is_new)
+        await self.service.unrecorded.start(is_new_database=self._journal.is_new)
 
     def on_dialling(self) -> None:
-        self.service.recovery.start_wait_timeout()
+        self.service.unrecorded.start_wait_timeout()
 
     def before_commit(self) -> None:
         self.founding.settle(self._context.clock())

@@ -7,8 +7,8 @@ import pytest
 
 from tests.fakes.docker_commands import send_request
 from weave_cli.base.errors import HostError
+from weave_cli.plugin.failed_starts.fingerprints import read_fingerprints
 from weave_cli.plugin.journal import Journal
-from weave_cli.plugin.recovery.fingerprints import read_fingerprints
 
 
 def list_sockets(host):

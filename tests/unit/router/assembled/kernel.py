@@ -333,7 +333,7 @@ _CALLS = {
     "expose.dns_listeners": "take_exposed_sockets",
     "expose.subsystem": "check_connected_subnets check_routes ensure_exposure_link find_link"
     " remove_exposure_links remove_link",
-    "ipam.address_recovery": "list_addresses_or_warn",
+    "ipam.unrecorded_addresses": "list_addresses_or_warn",
     "ipam.ephemeral": "list_addresses_or_warn remove_link",
     "members.subsystem": "find_default_source list_external_ipv4 list_external_ipv6",
     "members.upkeep": "is_own_address",
@@ -377,7 +377,7 @@ def install_kernel(monkeypatch):
         ),
         "dns.subsystem.socket": devices,
         "echo.responder._join_bridge": _ignore,
-        "ipam.address_recovery._had_peers": lambda: False,
+        "ipam.unrecorded_addresses._had_peers": lambda: False,
         "networks.internal_dns_sockets.socket": devices,
         "peers.configured_peers.lacks_family": lambda _: False,
         "peers.transport.lacks_family": lambda _: False,

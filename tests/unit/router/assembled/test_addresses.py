@@ -8,7 +8,7 @@ import pytest
 from tests.unit.router.assembled.hosts import eventually, settle
 from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import UsageError
-from weave_cli.router.ipam import address_recovery
+from weave_cli.router.ipam import unrecorded_addresses
 from weave_cli.router.ipam.messages import decode_state
 
 
@@ -86,7 +86,7 @@ async def test_addresses_in_use_are_reserved_after_the_database_is_lost(mesh):
 async def test_new_database_waits_for_its_former_peers_however_slow_the_start(mesh, monkeypatch):
     (server,) = await mesh.launch(1)
     (home,) = mesh.add_hosts(1)
-    monkeypatch.setattr(address_recovery, "_had_peers", lambda: True)
+    monkeypatch.setattr(unrecorded_addresses, "_had_peers", lambda: True)
     home.may_finish_start.clear()
     await home.start()
     request = asyncio.create_task(home.allocate("first"))
@@ -99,7 +99,7 @@ async def test_new_database_waits_for_its_former_peers_however_slow_the_start(me
 
 async def test_wait_for_former_peers_ends(mesh, monkeypatch):
     (host,) = mesh.add_hosts(1)
-    monkeypatch.setattr(address_recovery, "_had_peers", lambda: True)
+    monkeypatch.setattr(unrecorded_addresses, "_had_peers", lambda: True)
     await host.start()
     assert await host.allocate("first") == "10.32.0.1/12"
 

@@ -22,8 +22,8 @@ from weave_cli.engine import lookup, networks
 from weave_cli.engine.attachments import list_networks_using
 from weave_cli.engine.client import Docker, read_engine_facts
 from weave_cli.engine.facts import OurContainer, read_networks, read_row_name
+from weave_cli.engine.failed_starts import list_failed, list_failed_dependents
 from weave_cli.engine.reconnection import list_disconnected
-from weave_cli.engine.recovery import list_failed, list_failed_dependents
 from weave_cli.engine.start_order import list_keys, list_stages, select_dependents
 
 _OUR_SOCKETS: Final = (f"{MESH_DRIVER}.sock", f"{GLOBAL_DRIVER}.sock")

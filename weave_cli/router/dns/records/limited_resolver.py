@@ -10,7 +10,7 @@ from weave_cli.net.addresses import Cidr
 from weave_cli.net.network_limit import ListedNetwork, NetworkLimit
 from weave_cli.router.dns.records.resolver import NameResolver
 from weave_cli.router.dns.records.table import RecordTable, fold_relative
-from weave_cli.router.dns.registry.recovery import RecoveringNames
+from weave_cli.router.dns.registry.previous_names import RecoveringNames
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.registry.resolution import Client, Question, Resolution
 

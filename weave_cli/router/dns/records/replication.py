@@ -27,7 +27,7 @@ from weave_cli.router.dns.records.messages import (
     shared_services,
 )
 from weave_cli.router.dns.records.table import RecordTable, StoredRecord
-from weave_cli.router.dns.registry.recovery import RECOVERY_S
+from weave_cli.router.dns.registry.previous_names import RECOVERY_S
 from weave_cli.router.dns.registry.registry import REPEAT_AFTER_S
 from weave_cli.router.mesh.gossip import Gossiper
 from weave_cli.router_api.compose_services import ComposeService

@@ -12,7 +12,7 @@ from weave_cli.router.dns.records.own_service import OwnService, find_own_servic
 from weave_cli.router.dns.records.services import NameUse
 from weave_cli.router.dns.records.table import Member, RecordTable, fold_relative
 from weave_cli.router.dns.registry.entries import NameEntry
-from weave_cli.router.dns.registry.recovery import RecoveringNames
+from weave_cli.router.dns.registry.previous_names import RecoveringNames
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.registry.resolution import Client, Question, Resolution
 from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord, Health

@@ -3,7 +3,7 @@
 Names from `weave dns-add` and `weave expose` are persistent. A container's name is stored with the veth pair
 that leads to its address: while that pair exists and has the address, the container is still running with it.
 
-All other names are saved in a snapshot at shutdown, which the next run serves briefly (recovery.py).
+All other names are saved in a snapshot at shutdown, which the next run serves briefly (previous_names.py).
 """
 
 from __future__ import annotations

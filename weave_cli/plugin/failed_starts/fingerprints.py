@@ -15,9 +15,9 @@ from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_networks_using
 from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import Facts, read_networks
+from weave_cli.engine.failed_starts import take_fingerprint
 from weave_cli.engine.inspections import SHORT_WAIT_S
 from weave_cli.engine.lookup import inspect_rows, list_container_rows
-from weave_cli.engine.recovery import take_fingerprint
 from weave_cli.plugin.journal import Journal
 
 log = logging.getLogger(__name__)

@@ -28,8 +28,8 @@ from weave_cli.net.addresses import parse_address6, parse_cidr
 from weave_cli.net.container_isolation import isolates_containers
 from weave_cli.net.network_config import MULTICAST_FALLBACK_OPTION, default_config, parse_config
 from weave_cli.plugin.journal import Journal
+from weave_cli.plugin.lost_interfaces import restore_interfaces
 from weave_cli.plugin.protocol import Reply
-from weave_cli.plugin.recovery.lost_interfaces import restore_interfaces
 from weave_cli.plugin.veth_pairs import VethPairs
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.report.leaks import KINDS

@@ -12,13 +12,13 @@ import pytest
 from tests.fakes.docker_api import FakeDockerApi, running_docker
 from weave_cli.engine.client import open_docker
 from weave_cli.engine.facts import MAC_OPTION
-from weave_cli.engine.reconnection import DisconnectedContainer, list_disconnected
-from weave_cli.engine.recovery import (
+from weave_cli.engine.failed_starts import (
     failed_without_plugin,
     list_failed,
     list_failed_dependents,
     take_fingerprint,
 )
+from weave_cli.engine.reconnection import DisconnectedContainer, list_disconnected
 from weave_cli.router_api.aio import ROUTER_NOT_RUNNING
 
 _INSPECT = f"/containers/{'c' * 64}/json"

@@ -16,7 +16,7 @@ from weave_cli.net.addresses import Cidr, parse_address
 from weave_cli.net.ipv6 import derive_address6, derive_subnet6
 from weave_cli.router.dns.records.resolver import NameResolver
 from weave_cli.router.dns.records.table import RecordTable
-from weave_cli.router.dns.registry.recovery import RECOVERY_S, RecoveringNames
+from weave_cli.router.dns.registry.previous_names import RECOVERY_S, RecoveringNames
 from weave_cli.router.dns.registry.stored_names import save_name_snapshot, take_name_snapshot
 from weave_cli.router.dns.server import upstream
 from weave_cli.router.dns.server.server import DnsServer

@@ -6,8 +6,8 @@ from contextlib import closing
 from tests.fakes.docker_engine import FakeDocker, FakeEngine
 from tests.fakes.locks import locked
 from tests.fakes.until import until
+from weave_cli.plugin.failed_starts.fingerprints import read_fingerprints, save_fingerprints
 from weave_cli.plugin.journal import Journal
-from weave_cli.plugin.recovery.fingerprints import read_fingerprints, save_fingerprints
 
 
 async def test_a_stopping_container_is_recorded_next_to_one_that_stays_locked(tmp_path, mocker):

@@ -17,9 +17,9 @@ from weave_cli.attach.addresses.table import AddressTable
 from weave_cli.base.errors import DockerError
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.network_config import NetworkConfig, default_config
+from weave_cli.plugin import lost_interfaces
 from weave_cli.plugin.journal import Journal
-from weave_cli.plugin.recovery import lost_interfaces
-from weave_cli.plugin.recovery.cleanup import Cleaner
+from weave_cli.plugin.orphans import Cleaner
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.responses import AllocatorState
 

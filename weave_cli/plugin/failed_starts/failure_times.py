@@ -25,7 +25,7 @@ from weave_cli.base.names import HOST_PROC_MOUNT
 from weave_cli.base.settings import is_older
 from weave_cli.engine.client import Docker
 from weave_cli.engine.event_log import PastEvent, find_first_complete, read_event_log
-from weave_cli.engine.recovery import FailedContainer
+from weave_cli.engine.failed_starts import FailedContainer
 from weave_cli.engine.saved_state import STATE_FILE, find_containers_directory
 from weave_cli.plugin.shutdown import read_docker_ages
 

@@ -34,7 +34,7 @@ _CHECK_INTERVAL_S: Final = 5.0
 _NO_REQUEST: Final = 0
 
 
-class AddressRecovery:
+class UnrecordedAddresses:
     """Reserves addresses that containers have but the database lacks.
 
     The caller must run the pump after `before_claim` and `intercept_release`.

@@ -1,0 +1,1 @@
+"""Starts the containers that Docker could not start while weave was down."""

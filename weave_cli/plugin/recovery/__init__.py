@@ -1,1 +1,0 @@
-"""Repairs endpoints and containers after a crash or reboot."""
