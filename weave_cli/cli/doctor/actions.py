@@ -97,7 +97,7 @@ def format_findings(results: Findings, *, fold: bool = False) -> Iterator[str]:
     )
 
 
-def connectivity(*, action: str, hosts: tuple[str, ...] | None) -> int:
+def connectivity(*, hosts: tuple[str, ...] | None) -> int:
     with docker_session() as (docker, settings, progress):
         results = run_test(docker, settings, progress, requested=hosts)
     text = "".join(f"{line}\n" for line in format_results(results))

@@ -21,7 +21,7 @@ def _is_host(host: str) -> bool:
 
 
 @command("connectivity")
-@click.argument("action", metavar="test", type=click.Choice(["test"]))
+@click.argument("action", metavar="test", type=click.Choice(["test"]), expose_value=False)
 @click.option(
     "--hosts",
     cls=OptionalValue,
@@ -33,7 +33,7 @@ def _is_host(host: str) -> bool:
     shell_complete=complete_from(other_hosts),
     help="Also test connections to other hosts: those named, or all",
 )
-def connectivity(*, action: str, hosts: tuple[str, ...] | None) -> int:
+def connectivity(*, hosts: tuple[str, ...] | None) -> int:
     """Test connections between containers.
 
     Starts two temporary containers on this host, tests ping, UDP, TCP, full-size packets, multicast and DNS
@@ -50,4 +50,4 @@ def connectivity(*, action: str, hosts: tuple[str, ...] | None) -> int:
     """
     from weave_cli.cli.doctor import actions
 
-    return actions.connectivity(action=action, hosts=hosts)
+    return actions.connectivity(hosts=hosts)
