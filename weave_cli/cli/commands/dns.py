@@ -44,7 +44,7 @@ def dns_args(*, arguments: tuple[str, ...]) -> None:
     output = get_output()
     settings = read_settings()
     if "--without-dns" not in arguments:
-        _check_responds(settings)
+        _warn_if_router_hangs(settings)
     with Progress(output.notice) as progress:
         text = make_dns_arguments(arguments, settings, progress)
     output.emit("DockerArguments", {"arguments": text.split()}, text=text)
@@ -56,21 +56,22 @@ def docker_bridge_ip() -> None:
     from weave_cli.attach.dns import get_dns_address
 
     settings = read_settings()
-    _check_responds(settings)
+    _warn_if_router_hangs(settings)
     address = get_dns_address(settings)
     get_output().emit("BridgeAddress", {"address": address}, text=address)
 
 
-def _check_responds(settings: Settings) -> None:
-    """Fail as soon as `weave status` does if the router hangs. Without a router, the defaults apply."""
+def _warn_if_router_hangs(settings: Settings) -> None:
+    """Warn as soon as `weave status` would fail.
+
+    The command then waits: if it failed, `docker run $(weave dns-args)` would go on without weaveDNS.
+    """
     from weave_cli.router_api.sync import STATUS_TIMEOUT_S, RouterClient, RouterHangsError
 
     try:
         RouterClient(settings.http_address, timeout_s=STATUS_TIMEOUT_S).find_domain()
     except RouterHangsError as error:
-        from weave_cli.deploy.router_call import explain_unreachable
-
-        raise explain_unreachable(error, settings) from error
+        get_output().notice(f"WARNING: {error.message}. Waiting for it; 'weave status' shows the remedy.")
     except RouterError:
         pass
 

@@ -11,6 +11,7 @@ from typing import Final
 from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import Code, ExitStatus, NoticeCode
 from weave_cli.base.errors import RouterError, UsageError
+from weave_cli.base.escaping import redact_passwords
 from weave_cli.base.host_files import on_host
 from weave_cli.base.host_port import parse_host_port, split_host_port
 from weave_cli.base.plan import PlannedAction
@@ -86,6 +87,7 @@ def forget(*, peers: tuple[str, ...], dry_run: bool) -> None:
 
 
 def rmpeer(*, peers: tuple[str, ...], dry_run: bool) -> int:
+    peers = tuple(map(redact_passwords, peers))  # the result would repeat a join token
     if dry_run:
         print_dry_run(plan_takeover(read_settings(), peers, _report_unknown_peer))
         return ExitStatus.SUCCESS
