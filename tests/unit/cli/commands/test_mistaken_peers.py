@@ -16,12 +16,14 @@ _TOKEN = format_token(Token(inviter="ab" * 32, secret=b"s" * 16, expires=1, addr
 
 
 @pytest.mark.parametrize("output", ["text", "json"])
-@pytest.mark.parametrize("command", ["forget", "rmpeer --dry-run", "revoke", "relaunch", "status"])
+@pytest.mark.parametrize("command", ["forget", "rmpeer", "rmpeer --dry-run", "revoke", "relaunch", "status"])
 def test_token_is_not_printed(
     command: str, output: str, api: CannedRouterApi, capsys: pytest.CaptureFixture[str]
 ) -> None:
     api.answers["GET /report"] = (200, json.dumps(mesh_report(2)))
     api.answers["POST /forget"] = (200, "")
+    for peer in (_TOKEN, "weave1_xxxxx"):
+        api.answers[f"DELETE /peer/{peer}"] = (200, f"0 IPs taken over from {peer}")
     api.answers["POST /revoke"] = (400, f"no member is named {_TOKEN}")
     root.run(["-o", output, *command.split(), _TOKEN])
     printed = "".join(capsys.readouterr())
