@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.base.escaping import quote_argument, quote_word
-from weave_cli.base.fixes import Safe, advise, decide, paste
+from weave_cli.base.fixes import Fix, Safe, advise, decide, paste
 from weave_cli.base.names import GLOBAL_DRIVER, MESH_DRIVER, PLUGIN_CONTAINER, PLUGIN_DRIVERS
 from weave_cli.cli.doctor.checks.lost_networks import check_lost_networks
 from weave_cli.cli.doctor.context import CheckContext
@@ -21,7 +21,7 @@ from weave_cli.deploy.specs import find_option
 from weave_cli.engine import lookup, networks
 from weave_cli.engine.attachments import list_networks_using
 from weave_cli.engine.client import Docker, read_engine_facts
-from weave_cli.engine.facts import OurContainer, read_networks, read_row_name
+from weave_cli.engine.facts import Facts, OurContainer, read_networks, read_row_name
 from weave_cli.engine.failed_starts import list_failed, list_failed_dependents
 from weave_cli.engine.reconnection import list_disconnected
 from weave_cli.engine.start_order import list_keys, list_stages, select_dependents
@@ -84,16 +84,32 @@ def _check_endpoints(client: Docker, plugin_networks: Sequence[networks.WeaveNet
     if not (suspects := _list_bare_endpoints(plugin_networks)):
         return
     time.sleep(_ENDPOINT_DELAY_S)
-    existing = set(map(read_row_name, lookup.list_container_rows(client, all=True)))
+    rows = {read_row_name(row): row for row in lookup.list_container_rows(client, all=True)}
     for network, _, name in sorted(suspects & _list_bare_endpoints(networks.list_our_networks(client))):
-        if name not in existing:
-            disconnect = f"docker network disconnect -f {quote_word(network)} {quote_argument(name)}"
+        if name not in rows or _is_refused(client, rows[name], network):
             yield warning(
                 "plugin.endpoint",
                 f"network {network} has an endpoint without a container: {name}",
                 why="its name and address stay in use, and the network cannot be removed",
-                fix=decide("If a container has that name by now, it loses the network", disconnect),
+                fix=_advise_on_endpoint(network, name, has_namesake=name in rows),
             )
+
+
+def _is_refused(client: Docker, row: Facts, network: str) -> bool:
+    """Whether the container's last start failed because an older endpoint has its name."""
+    refusal = f"endpoint with name {read_row_name(row)} already exists in network {network}"
+    return any(refusal in details["State"]["Error"] for details in lookup.inspect_rows(client, [row]).details)
+
+
+def _advise_on_endpoint(network: str, name: str, *, has_namesake: bool) -> Fix:
+    """Docker disconnects the container that has the name, and looks for an endpoint only if there is none."""
+    disconnect = f"docker network disconnect -f {quote_word(network)} {quote_argument(name)}"
+    if not has_namesake:
+        return decide("If a container has that name by now, it loses the network", disconnect)
+    return decide(
+        f"This briefly renames the new container {name}, which the endpoint keeps from starting",
+        f"docker rename {name} {name}-aside && {{ {disconnect}; docker rename {name}-aside {name}; }}",
+    )
 
 
 def _list_bare_endpoints(plugin_networks: Sequence[networks.WeaveNetwork]) -> set[tuple[str, str, str]]:

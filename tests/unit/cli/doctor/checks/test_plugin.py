@@ -58,24 +58,34 @@ def test_plugin(
     assert list_problems(check_plugin(make_context(plugin=CONTAINER if runs else None))) == expected
 
 
+_DISCONNECT = "docker network disconnect -f weave db"
+_REFUSAL = "failed to set up container networking: endpoint with name db already exists in network weave"
+
+
 @pytest.mark.parametrize(
-    ("later", "containers", "commands"),
+    ("later", "errors", "commands"),
     [
-        ("ep-1", [], ["docker network disconnect -f weave db"]),
-        ("ep-1", ["/db"], []),
+        ("ep-1", [], [_DISCONNECT]),
+        ("ep-1", [""], []),
+        (
+            "ep-1",
+            [_REFUSAL],
+            [f"docker rename db db-aside && {{ {_DISCONNECT}; docker rename db-aside db; }}"],
+        ),
         ("ep-2", [], []),
         ("4711", [], []),
     ],
 )
-def test_only_a_lasting_endpoint_whose_name_no_container_has_is_a_leftover(
-    mocker: MockerFixture, later: str, containers: list[str], commands: list[str]
+def test_only_a_lasting_endpoint_of_no_container_is_a_leftover(
+    mocker: MockerFixture, later: str, errors: list[str], commands: list[str]
 ) -> None:
+    """errors: the last error of the container that has the endpoint's name, if there is one."""
     first, second = ([stub(name="weave", attached=[stub(id=key, name="db")])] for key in ("ep-1", later))
     mocker.patch.object(plugin, "_ENDPOINT_DELAY_S", 0)
     mocker.patch.object(networks, "list_our_networks", return_value=second)
-    mocker.patch.object(
-        lookup, "list_container_rows", return_value=[{"Names": [name]} for name in containers]
-    )
+    mocker.patch.object(lookup, "list_container_rows", return_value=[{"Names": ["/db"]} for _ in errors])
+    details = [{"State": {"Error": error}} for error in errors]
+    mocker.patch.object(lookup, "inspect_rows", return_value=stub(details=details))
     assert [decided(finding.fix) for finding in plugin._check_endpoints(stub(), first)] == commands
 
 
