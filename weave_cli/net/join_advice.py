@@ -15,7 +15,10 @@ from weave_cli.net.only_networks import format_option
 #: Comes before any advice to reset this host.
 RESET_COST: Final = "A reset deletes this host's weave networks, addresses, options and secret."
 #: For another host, whose list is unknown here.
-TAKE_BACK: Final = "run 'weave reset' there and invite it again, with its --only-networks if it had any"
+TAKE_BACK: Final = (
+    "A reset deletes a host's weave networks, addresses, options and secret. To take a host back,"
+    " run 'weave reset' there and invite it again, with its --only-networks if it had any."
+)
 
 
 def advise_on_joining(listed: Sequence[str]) -> str:
@@ -45,7 +48,7 @@ def advise_on_reinstalled_inviter(address: str) -> str:
 
 
 def describe_revocation(listed: Sequence[str]) -> str:
-    return f"this host is no longer a member: run {advise_on_joining(listed)}"
+    return f"this host is no longer a member. {RESET_COST} To join again, run {advise_on_joining(listed)}"
 
 
 def describe_removal(listed: Sequence[str]) -> str:

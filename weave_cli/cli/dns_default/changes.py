@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
-from weave_cli.base.docker_service import advise_on_docker_restart
+from weave_cli.base.docker_service import RESTART_COST, advise_on_docker_restart
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import HostError
 from weave_cli.base.interrupts import FINISHED, uninterruptible
@@ -99,7 +99,7 @@ def plan_enable(
     if state.flags:
         raise HostError(
             "dockerd runs with --dns, and would not start if its configuration file also had name servers",
-            hint=f'Move those servers to "dns" in {state.file}'
+            hint=f'{RESTART_COST}. To go ahead, move those servers to "dns" in {state.file}'
             " ('systemctl cat docker' shows where --dns is set), restart Docker and try again."
             f" Or give up forwarding to them, with: {' '.join(f'--dns={server}' for server in servers)}",
         )

@@ -109,8 +109,7 @@ def revoke(*, host: str, force: bool, dry_run: bool) -> None:
         return
     if locked_out := plan.get("lockedOut"):
         output.notice(
-            f"Stopped ephemeral hosts that are also locked out: {', '.join(locked_out)}.\n"
-            f"To take one back, {TAKE_BACK}.",
+            f"Stopped ephemeral hosts that are also locked out: {', '.join(locked_out)}.\n{TAKE_BACK}",
             NoticeCode.CUT_OFF,
         )
     if cut_off:
@@ -125,7 +124,8 @@ def revoke(*, host: str, force: bool, dry_run: bool) -> None:
         awaited = ", ".join([*plan["awaited"], *plan["cutOff"]]) or "the other hosts"
         output.notice(
             f"The addresses of {plan['host']} are reclaimed once {awaited} can be reached.\n"
-            f"If that never happens, run on one host: weave rmpeer {plan['peer']}",
+            "Taking them over earlier duplicates those that its containers still use.\n"
+            f"If those hosts never return, run on one host: weave rmpeer {plan['peer']}",
             NoticeCode.NOTE,
         )
 

@@ -33,7 +33,8 @@ _GO_PREFIX = "vethwe-"
 
 
 _RESET_HINT = (
-    "It conflicts with this weave. Remove it with that installation's `weave reset`, then launch again."
+    "It conflicts with this weave. Removing it disconnects its containers."
+    " To go ahead, run that installation's `weave reset`, then launch again."
 )
 
 

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
+from weave_cli.base.docker_service import RESTART_COST
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host, read_small_file
 from weave_cli.base.json_values import Json
@@ -131,7 +132,7 @@ def _read_configuration(path: str, server: Server) -> Mapping[str, Any]:
     if time.time() - changed_at < server.age_s - _CLOCK_SLACK_S:
         raise HostError(
             f"{path} was changed after Docker had started, so its TCP ports may be protected differently",
-            hint=f"Restart Docker, or configure the proxy explicitly: {_OPTIONS}",
+            hint=f"{_HINT}\n{RESTART_COST}. To accept that instead, restart Docker.",
         )
     return configured.read_or(Json.fields, {})
 

@@ -210,9 +210,8 @@ def _describe(host: Host) -> dict[str, Any]:
 
 
 def _format_fix(fix: Fix) -> str:
-    """One line for each part. A decision stays a comment, so that pasting its line does nothing."""
-    comments = (f"# {comment}" if comment.command else str(comment) for comment in fix.comments)
-    return "\n".join((*fix.commands, *comments))
+    """One line for each part. A remark is a comment too: it may contain a name that a peer has chosen."""
+    return "\n".join((*fix.commands, *(f"# {comment}" for comment in fix.comments)))
 
 
 def _list_subnets(

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 from weave_cli.base.errors import RouterError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name
+from weave_cli.net.join_advice import RESET_COST
 from weave_cli.router.members.roster import Roster
 from weave_cli.router.mesh.gossip import PeerDirectory
 from weave_cli.router.mesh.peers import Peer
@@ -114,7 +115,9 @@ def plan_revocation(
         label = f"{label} (also named {', '.join(aliases)})"
     keys = {host.key for host in matches} - {""}
     if roster.key.public in keys:
-        raise RouterError("a host cannot revoke itself; run this on another host, or 'weave reset' to leave")
+        raise RouterError(
+            f"a host cannot revoke itself: run this on another host. {RESET_COST} To leave, run 'weave reset'"
+        )
     others = [host for host in hosts if host not in matches and not host.has_left]
     current = [host for host in hosts if host not in matches and host.key not in replaced]
     reached = _find_reached(list(responding), names | keyless)

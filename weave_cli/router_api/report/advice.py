@@ -25,10 +25,9 @@ from weave_cli.base.plurals import format_count
 from weave_cli.base.settings import is_older
 from weave_cli.net.addresses import is_ipv6
 from weave_cli.net.ipv6 import MIN_IPV6_MTU
-from weave_cli.net.join_advice import TAKE_BACK, advise_on_joining
+from weave_cli.net.join_advice import RESET_COST, TAKE_BACK, advise_on_joining
 from weave_cli.router_api.report.connections import find_refusal
 from weave_cli.router_api.report.decisions import (
-    RESET_COST,
     advise_on_clock,
     advise_on_fixed_mtu,
     advise_on_lost_host,
@@ -110,7 +109,7 @@ def _explain_refusal(code: FailureCode, address: str, router: Router, listed: Se
         case FailureCode.NOT_ADMITTED:
             return Advice(
                 "this host was revoked, or has only the password, which is not enough since a revocation",
-                advise(f"{RESET_COST}. Then run {advise_on_joining(listed)}"),
+                advise(f"{RESET_COST} To join again, run {advise_on_joining(listed)}."),
             )
         case FailureCode.PEER_NOT_ADMITTED:
             return Advice(

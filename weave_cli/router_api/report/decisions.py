@@ -9,15 +9,14 @@ from weave_cli.base.fixes import Fix, decide
 SET_CLOCK: Final = "timedatectl set-ntp true || chronyc makestep"
 #: Discards this host's addresses, but keeps its options, peers and secret.
 _START_OVER: Final = "weave reset --keep-config && weave relaunch"
-
-RESET_COST: Final = (
+_START_OVER_COST: Final = (
     "A reset discards the host's addresses and disconnects its containers, so remove them first"
 )
 
 
 def advise_on_starting_over(options: str = "", *, when: str = "To go ahead") -> Fix:
     """options: those of the relaunch, with a leading space."""
-    return decide(RESET_COST, _START_OVER + options, when=when)
+    return decide(_START_OVER_COST, _START_OVER + options, when=when)
 
 
 def advise_on_rejoin(when: str = "To go ahead") -> Fix:

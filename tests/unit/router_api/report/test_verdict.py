@@ -99,5 +99,5 @@ def test_a_view_says_what_it_cannot_check() -> None:
 def test_the_page_shows_a_decision_as_a_comment() -> None:
     gone, *_ = make_overview(absent_host_report(seconds=GONE_AFTER_S), [])["hosts"]
     remedy, decision = gone["fix"].splitlines()
-    assert remedy == "Start it again."
+    assert remedy == "# Start it again."
     assert decision.startswith("# Removing a host") and "weave rmpeer" in decision

@@ -16,7 +16,7 @@ from weave_cli.attach.address_fixes import (
 from weave_cli.attach.address_use import list_unrecorded, list_used, sort_owners_first
 from weave_cli.base.docker_service import advise_on_docker_restart, find_docker_service
 from weave_cli.base.escaping import quote_word
-from weave_cli.base.fixes import Safe, advise, decide, paste
+from weave_cli.base.fixes import Safe, advise, decide, offer, paste
 from weave_cli.base.host_text import read_host_text
 from weave_cli.base.names import (
     GUEST_LINK,
@@ -110,8 +110,8 @@ def _explain_mtu(client: Docker, container: str | None, larger: LargerMtu) -> Fi
         fix = advise_on_restart(client, [container])
     else:
         when = f'After setting "mtu": {larger.bridge_mtu} in {find_docker_service().config_file}'
-        fix = _START_PROXY + advise("The proxy lowers it. Or configure Docker's own network.")
-        fix += advise_on_docker_restart(when=when)
+        fix = offer(_START_PROXY, "The proxy lowers it, but stays part of this host's configuration")
+        fix += advise("Or configure Docker's own network.") + advise_on_docker_restart(when=when)
     name = container or f"on port {larger.port}"
     return warning(
         "containers.mtu",

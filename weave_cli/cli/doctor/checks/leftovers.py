@@ -59,7 +59,7 @@ def find_leftovers(
                 "leftovers.foreign",
                 f"network device {link.name} belongs to another weave router",
                 why="the routers cannot run at the same time",
-                fix=advise("Run 'weave reset' with that installation.")
+                fix=advise("A reset disconnects its containers. Run 'weave reset' with that installation.")
                 + decide("Deleting the device disconnects its containers", delete, when="If it is gone"),
             )
         elif link.name == BRIDGE and not is_launched and link.index not in in_use:
