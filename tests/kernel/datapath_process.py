@@ -94,7 +94,7 @@ def print_tasks(_signal: int, _frame: FrameType | None) -> None:
 async def run(name: int, linger_s: float) -> None:
     settings = DataPathSettings(name=PeerName(name), mesh_port=6783, linger_s=linger_s, clear_sources=None)
     datapath = DataPath(settings, rng=random.Random(name))
-    datapath.upkeep.has_ipv6_networks = lambda: False
+    datapath.upkeep.follow_ipv6_networks(lambda: False)
     datapath.report_isolated_networks_to(lambda vnis: None)
     datapath.connections.report_to(
         on_established=lambda conn_id: emit("established", conn=conn_id),

@@ -45,7 +45,7 @@ _DEBOUNCE_S: Final = 0.1
 class HostUpkeep:
     """Keeps the host's network as configured. Kernel calls run in threads."""
 
-    #: Whether containers get IPv6 addresses; they then need a minimum MTU. Set before the start.
+    #: Whether containers get IPv6 addresses; they then need a minimum MTU.
     has_ipv6_networks: Callable[[], bool]
 
     def __init__(self, config: HostNetworkConfig) -> None:
@@ -57,6 +57,10 @@ class HostUpkeep:
         #: The state at the last successful full check. A change, or `_full_check_at`, triggers the next.
         self._checked: tuple[object, ...] = ()
         self._full_check_at = 0.0
+
+    def follow_ipv6_networks(self, has_ipv6_networks: Callable[[], bool]) -> None:
+        """Set the function that tells whether any network has IPv6. Call this before the start."""
+        self.has_ipv6_networks = has_ipv6_networks
 
     def find_mtu(self) -> int | None:
         """The MTU that this host allows, however narrow other hosts are; None before `prepare`."""

@@ -130,7 +130,7 @@ class NetworksSubsystem(Subsystem):
             context.node, self.channel, self.monitor, inquiries, count_free=addresses.count_free
         )
         self._update_registry()
-        upkeep.has_ipv6_networks = lambda: datapath.ipv6_subnets.is_on or self.directory.has_ipv6()
+        upkeep.follow_ipv6_networks(lambda: datapath.ipv6_subnets.is_on or self.directory.has_ipv6())
         datapath.core.report_isolated_networks_to(self._announce)
         self.channels = {host_reports.CHANNEL: self.monitor.reports, CHANNEL: self.channel}
         self.inquiry_topics = {

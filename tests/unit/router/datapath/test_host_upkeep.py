@@ -32,7 +32,7 @@ CONFIG = HostNetworkConfig(
 
 def make_upkeep() -> HostUpkeep:
     upkeep = HostUpkeep(CONFIG)
-    upkeep.has_ipv6_networks = lambda: False
+    upkeep.follow_ipv6_networks(lambda: False)
     return upkeep
 
 
