@@ -38,7 +38,7 @@ from weave_cli.router_api.sync import CHANGE_TIMEOUT_S, RouterClient, RouterHang
 
 
 class Change:
-    """A checked plan. Only `apply` changes the host."""
+    """Plans the steps to a checked goal. Only `apply` runs them."""
 
     def __init__(
         self, session: Session, request: goals.LaunchRequest, goal: Goal, unrestored: Snapshot | None

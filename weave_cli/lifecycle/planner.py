@@ -40,6 +40,9 @@ class Plan(NamedTuple):
 class Planner:
     """Plans a change.
 
+    If it replaces no daemon, new containers get their names and restart policies when they are created.
+    Otherwise they are staged beside the old ones, and get both after the commit (`plan_promotion`).
+
     unrestored: the state before an earlier change whose rollback did not finish. If this change fails, its
     rollback returns to that state.
     """

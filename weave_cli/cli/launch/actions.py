@@ -123,7 +123,7 @@ def read_options(parameters: dict[str, Any]) -> LaunchOptions:
     """Check click's parameters and convert them, for `pass_launch_options`."""
     context = click.get_current_context()
     _warn_about_repeated_lists(context.meta[ARGUMENTS])
-    has_router = "join" in parameters
+    has_router = "join" in parameters  # launch-plugin and launch-proxy lack the router's options
     text = parameters.pop("join", None)
     path = parameters.pop("join_file", None)
     unset = context.meta[FALSE_FLAGS].union(map(parse_name, parameters.pop("unset", ())))
