@@ -97,14 +97,14 @@ class FailedContainer(NamedTuple):
     name: str
     reason: str
     has_restart_policy: bool
+    #: The end of its last run, as in RFC 3339.
     stopped_at: str
-    """The end of its last run, as in RFC 3339."""
+    #: The names of its networks.
     networks: frozenset[str]
-    """The names of its networks."""
+    #: It was connected to a network after its last run.
     is_newly_connected: bool
-    """It was connected to a network after its last run."""
+    #: The IDs or names of the containers that must be running when it starts.
     needs: frozenset[str]
-    """The IDs or names of the containers that must be running when it starts."""
     fingerprint: str = ""
     dependencies: Dependencies = Dependencies()
 

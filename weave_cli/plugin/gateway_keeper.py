@@ -61,8 +61,8 @@ class _Record(NamedTuple):
     """What must be known about the bridge while Docker cannot be asked, and after a prune."""
 
     device: str = DOCKER_GATEWAY_BRIDGE
+    #: It is to be replaced once it is unused.
     is_outdated: bool = False
-    """It is to be replaced once it is unused."""
     has_our_ipv6: bool = False
     is_isolated_by_weave: bool = False
 
@@ -102,17 +102,17 @@ class GatewayKeeper:
         self._record = _decode_record(stored or "{}")
         self._has_record = stored is not None
         self._subnets: list[IPv4Network] = []
+        #: The subnets of the containers that have joined since the bridge was last compared.
         self._needed: set[IPv4Network] = set()
-        """The subnets of the containers that have joined since the bridge was last compared."""
         self._defaults: Mapping[str, str] | None = None
         self._verified: _Observation | None = None
         self._lock = asyncio.Lock()
+        #: Shared by all waiting calls, and never cancelled: its thread would go on changing the bridge.
         self._update: asyncio.Task[bool] | None = None
-        """Shared by all waiting calls, and never cancelled: its thread would go on changing the bridge."""
         self._update_began = 0.0
         self._wake = asyncio.Event()
+        #: Most hosts never need `keep_isolated`, and some have no nftables.
         self._isolates = asyncio.Event()
-        """Most hosts never need `keep_isolated`, and some have no nftables."""
         if self._record.is_isolated_by_weave:
             self._isolates.set()
 

@@ -56,8 +56,8 @@ class NetworkDriver:
     """Handles the NetworkDriver calls of one driver."""
 
     name: str
+    #: Whether Docker shares the driver's networks between hosts.
     is_global: bool
-    """Whether Docker shares the driver's networks between hosts."""
     journal: Journal
     links: VethPairs
     addresses: AddressRunner

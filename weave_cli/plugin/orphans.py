@@ -42,8 +42,8 @@ _GRACE_S: Final = {"endpoints": DOCKER_GRACE_S, "devices": DOCKER_GRACE_S, "name
 
 class _Orphan(NamedTuple):
     kind: str
+    #: The ID of an endpoint, the name of a device, or the ID of the container that has DNS names.
     name: str
-    """The ID of an endpoint, the name of a device, or the ID of the container that has DNS names."""
 
 
 class Cleaner:

@@ -58,17 +58,17 @@ class SharedNetworks(NetworkKeeper):
         super().__init__(docker, router)
         self._journal = journal
         self._on_replaced = on_replaced
+        #: Names by network ID.
         self._refusing: dict[str, str] = json.loads(journal.find_fact(_REFUSING_KEY) or "{}")
-        """Names by network ID."""
         self._clashes = NameClashes(journal)
+        #: The networks to which this process has connected all stopped containers.
         self._reconnected: set[str] = set()
-        """The networks to which this process has connected all stopped containers."""
         self._requested: set[str] = set()
         self._router_instance = ""
         self._revision = ""
         self._entries: Sequence[NetworkEntry] | None = None
+        #: The networks and containers whose events matter.
         self._watched_ids: set[str] = set()
-        """The networks and containers whose events matter."""
         self._wake = asyncio.Event()
         self._reconnect_now = asyncio.Event()
         self._debounce: asyncio.TimerHandle | None = None

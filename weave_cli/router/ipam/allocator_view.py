@@ -25,18 +25,17 @@ class RingEntryView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AllocatorView:
-    """The state of the ring, the election and the pending requests.
-
-    active: addresses of the range in use here. quorum, known_nodes: 0 unless an election is running.
-    """
+    """The state of the ring, the election and the pending requests."""
 
     whole: Range
     default_subnet: Cidr
+    #: The number of addresses of the range that are in use here.
     active: int
     entries: tuple[RingEntryView, ...]
     is_electing: bool
     is_voter: bool
     is_waiting_for_peer: bool
+    #: This and `known_nodes` are 0 unless an election is running.
     quorum: int
     known_nodes: int
     pending_claims: tuple[PendingClaim, ...]

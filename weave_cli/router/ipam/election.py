@@ -42,11 +42,12 @@ _MAX_PROPOSAL_BACKOFF: Final = 8
 
 @dataclass(frozen=True, slots=True)
 class Claims:
-    """What a node has promised and accepted. origin: the first proposal with the accepted value."""
+    """What a node has promised and accepted."""
 
     promise: ProposalId = NO_PROPOSAL
     accepted: ProposalId = NO_PROPOSAL
     value: frozenset[PeerName] = field(default_factory=frozenset)
+    #: The first proposal with the accepted value.
     origin: ProposalId = NO_PROPOSAL
 
 

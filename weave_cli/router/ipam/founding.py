@@ -48,12 +48,10 @@ class TextStore(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Announcements(GossipData):
-    """The flags that routers announce before the range is divided.
-
-    flags: by the UID of each router that had no ring.
-    """
+    """The flags that routers announce before the range is divided."""
 
     whole: Range
+    #: The flags of each router that had no ring, by its UID.
     flags: Mapping[int, int]
 
     def merge(self, other: Self) -> Self:

@@ -38,15 +38,15 @@ class Round:
     """One ballot of ours. Its request is repeated until it is chosen, and then as the lease's renewal."""
 
     ballot: Ballot
+    #: The round's lease: while preparing, the latest one that a voter has accepted; then our proposal.
     lease: Lease
-    """The round's lease: while preparing, the latest one that a voter has accepted; then our proposal."""
+    #: The ballot of the latest lease that a voter has accepted.
     accepted: Ballot
-    """The ballot of the latest lease that a voter has accepted."""
     is_prepared: bool = False
     is_chosen: bool = False
     sent_at: float = 0.0
+    #: When we sent the latest request that each host agreed to.
     votes: dict[PeerName, float] = field(default_factory=dict)
-    """When we sent the latest request that each host agreed to."""
 
 
 class RoundOwner(Protocol):

@@ -50,14 +50,12 @@ class _State(Enum):
 
 @dataclass(frozen=True, slots=True)
 class LeaseView:
-    """A snapshot of one host's lease, for reports.
-
-    has_majority: enough voters are reachable to remove the host or, if it is this one, to renew.
-    """
+    """A snapshot of one host's lease, for reports."""
 
     host: PeerName
     seconds: int
     remaining_s: int
+    #: Whether enough voters are reachable to remove the host or, if it is this one, to renew.
     has_majority: bool
 
 

@@ -57,8 +57,9 @@ _TICK_S: Final = 0.5
 
 @dataclass(slots=True)
 class _Contact:
-    """The attempts to connect to one other mesh. status: from the current attempt."""
+    """The attempts to connect to one other mesh."""
 
+    #: The status of the current attempt.
     status: Message | None = None
     attempts: int = 0
 

@@ -18,13 +18,11 @@ _PREFERRED: Final = ((163, 199), (213, 249), (113, 149), (21, 100), (0, 256))
 
 
 class ReserveSize(NamedTuple):
-    """A host with fewer than `minimum` free addresses requests `block` more.
-
-    working: the larger reserve of a host that already uses the subnet, while other hosts have plenty.
-    """
+    """A host with fewer than `minimum` free addresses requests `block` more."""
 
     minimum: int
     block: int
+    #: The larger reserve of a host that already uses the subnet, while other hosts have plenty.
     working: int
 
     def find_demand(self, free: int, *, is_used: bool) -> Demand | None:

@@ -52,22 +52,24 @@ MAX_RING_ENTRIES: Final = 16_384
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ReserveView:
-    """This host's reserve in one subnet. is_refilling: it is short, and a reachable host may have more."""
+    """This host's reserve in one subnet."""
 
     free: int
     minimum: int
+    #: Whether the reserve is short, and a reachable host may have more.
     is_refilling: bool
 
 
 @dataclass(slots=True)
 class _Request:
-    """An unanswered request. window: the part of the first subnet that older routers serve."""
+    """An unanswered request."""
 
     demands: Mapping[Cidr, Demand]
+    #: The part of the first subnet that older routers serve.
     window: Range
     deadline: float
+    #: Our own free addresses in the window when the request was sent.
     free_before: int = 0
-    """Our own free addresses in the window when the request was sent."""
     denied: set[Range] = field(default_factory=set)
 
 

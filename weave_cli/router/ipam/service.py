@@ -73,8 +73,8 @@ class AllocatorService:
         self.unrecorded = UnrecordedAddresses(allocator, clock, pump)
         self._request_numbers = itertools.count(1)
         self._waiting: dict[int, asyncio.Future[Succeeded | Cancelled]] = {}
+        #: Owners of addresses that were already in use when they were claimed, by request number.
         self._late_claims: dict[int, str] = {}
-        """Owners of addresses that were already in use when they were claimed, by request number."""
         self._read_networks()
 
     async def allocate(self, ident: str, subnet: Cidr, *, is_container: bool) -> Cidr | None:

@@ -52,12 +52,12 @@ class ReachabilityMonitor:
         self._runner = runner
         self._datapath = datapath
         self._on_change = on_change
+        #: Returns the other hosts that own addresses, and so are expected to return.
         self.list_owners = list_owners
-        """Returns the other hosts that own addresses, and so are expected to return."""
+        #: The hosts that are probed when their router stops.
         self.followed: Set[PeerName] = frozenset()
-        """The hosts that are probed when their router stops."""
+        #: The hosts that cannot return, because they are no longer members.
         self.revoked: Set[PeerName] = frozenset()
-        """The hosts that cannot return, because they are no longer members."""
         self.outages = OutageHistory(list_owners)
         self._outages_seen: object = None
         self._source = None if context.options.host == "::" else context.options.host
@@ -66,8 +66,8 @@ class ReachabilityMonitor:
         )
         self._core = Reachability(self._node, self._read, random.Random())
         self._node.open_channel(witnesses.CHANNEL, self._core.witnesses)
+        #: The hosts that cannot be reached.
         self.silent: frozenset[PeerName] = frozenset()
-        """The hosts that cannot be reached."""
         self._connections: dict[PeerName, LocalConnection] = {}
         self._version = -1
         self._tasks = Tasks("cannot probe a disconnected host")

@@ -26,8 +26,8 @@ _SHORT_ID_LENGTH: Final = 12
 class _ClientNetworks(NamedTuple):
     client: Client
     endpoints: Sequence[EndpointRecord]
+    #: Whether each of the client's weave interfaces is in a record.
     is_registered: bool
-    """Whether each of the client's weave interfaces is in a record."""
     record: ContainerRecord | None
 
     @property

@@ -25,10 +25,10 @@ _MAX_FORMER_NETWORKS: Final = 64
 class StoredRecord(NamedTuple):
     origin: PeerName
     record: ContainerRecord
+    #: The length of its encoding; 0 for a former record, which counts towards no limit.
     size: int = 0
-    """The length of its encoding; 0 for a former record, which counts towards no limit."""
+    #: Whether the record predates a router restart or a disconnection, and is still unconfirmed.
     is_former: bool = False
-    """Whether the record predates a router restart or a disconnection, and is still unconfirmed."""
 
 
 class Member(NamedTuple):
@@ -42,8 +42,8 @@ class _MemberIndex:
     def __init__(self, list_keys: Callable[[EndpointRecord], Iterable[str]]) -> None:
         self._list_keys = list_keys
         self.members: dict[str, tuple[Member, ...]] = {}
+        #: The keys with more than one member.
         self.repeated: set[str] = set()
-        """The keys with more than one member."""
 
     def replace(self, old: StoredRecord | None, new: StoredRecord | None) -> None:
         added = self._group(new)

@@ -33,15 +33,15 @@ _KEY: Final = "names"
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PersistentName:
     hostname: str
+    #: A container ID, `weave:extern` or `weave:expose`.
     owner: str
-    """A container ID, `weave:extern` or `weave:expose`."""
     address: int
+    #: For a container: the index of the host-side interface that leads to the address.
     link: int = 0
-    """For a container: the index of the host-side interface that leads to the address."""
+    #: For a container: the boot ID for which `link` is valid.
     boot: str = ""
-    """For a container: the boot ID for which `link` is valid."""
+    #: The address's subnet, if its network exists only on this host.
     local_subnet: str = ""
-    """The address's subnet, if its network exists only on this host."""
 
     @property
     def subnet(self) -> Cidr | None:
