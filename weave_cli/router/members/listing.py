@@ -20,16 +20,14 @@ _ID_LENGTH: Final = 12
 
 
 class _Host(NamedTuple):
-    """A host in the list of members.
+    """A host in the list of members."""
 
-    key: empty for Weave Net and earlier versions. name: UNKNOWN_PEER until an invited host connects.
-
-    has_left: also if it is an ephemeral host that was removed.
-    """
-
+    #: Empty for Weave Net and earlier versions.
     key: str
+    #: UNKNOWN_PEER until an invited host connects.
     name: PeerName
     nickname: str
+    #: Also true for an ephemeral host that was removed.
     has_left: bool = False
 
     @property
