@@ -127,6 +127,7 @@ def test_the_tunnel_is_probed_in_both_directions(host: Host) -> None:
         drop_by_default(host, hook)
     findings = diagnose(host, "tunnel")
     assert [finding.verdict for finding in findings] == [Verdict.WARNING] * 2
+    assert [finding.verdict for finding in diagnose(host, "tunnel", hosts=1)] == [Verdict.NOTE] * 2
     for finding in findings:
         shell(host, str(finding.fix))
     assert [finding.verdict for finding in diagnose(host, "tunnel")] == [Verdict.OK]

@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from typing import Final
 
 from tests.lab.checks import ping, until, wait_for_ping
+from tests.lab.doctor.diagnosis import diagnose
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.operations import start, wait_for_connections, write_password
 from tests.lab.queries import ask_router, find_pid
@@ -179,5 +180,6 @@ def test_a_host_that_is_connected_over_ipv6_only_counts_once(
         page = ask_router(host, "/overview")
         assert [entry["label"] for entry in page["hosts"]] == ["host1", "host2"]
         assert f"-> {other.ip}:6783" in host.run("weave status connections"), "the target is still listed"
+        assert {row["verdict"] for row in diagnose(host) if row["code"] == "connections.state"} == {"note"}
     finally:
         other.run(f"iptables -D {rule}")

@@ -87,6 +87,9 @@ def check_connections(
             yield ok("connections.state", f"{connection['Address']} is this host")
         elif connection.get("HasLeft"):
             yield _explain_departure(connection["Address"], router)
+        elif connection.get("UsesOtherFamily"):
+            message = f"{connection['Address']} does not respond, but its host is connected"
+            yield note("connections.state", message, why="the connection uses the other IP family")
         elif connection["State"] == "established" or _is_cut_off(connection, router):
             yield from _check_established(connection, router)
         elif connection["State"] == "pending":

@@ -95,6 +95,8 @@ def _check_outgoing(state: FirewallState) -> Iterator[Finding]:
 def check_tunnel(probe: PortProbe, state: FirewallState) -> Iterator[Finding]:
     def report(dropping_chain: DroppingChain | None, traffic: str, fix: Fix) -> Finding:
         message = f"{name_culprit(dropping_chain, state)} blocks {traffic} {probe.device}, WireGuard's device"
+        if not state.peers and not (state.ipv6 and state.ipv6.peers):
+            return note("firewall.tunnel", message, why="this matters once another host connects", fix=fix)
         return warning("firewall.tunnel", message, why="encrypted traffic takes a slower path", fix=fix)
 
     for port, chain, _ in probe.blocked:
