@@ -53,7 +53,8 @@ def find_takeover_hint(router: Router, peer: str) -> str | None:
             if name := _name_member(absent["Address"], router):
                 return (
                     f"If that host was reinstalled, run 'weave revoke {name}' here, which also locks out its"
-                    " backups. Then run 'weave reset' there, and invite it again."
+                    " backups. Then run 'weave reset' there, which discards its own mesh,"
+                    " and invite it again."
                 )
             return (
                 "If it is the same host, launch it with the password of this one. If it was reinstalled,"
