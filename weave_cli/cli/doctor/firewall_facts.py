@@ -292,7 +292,10 @@ def _probe_tunnel(context: CheckContext) -> PortProbe | None:
 def _probe_forwarding(bridge: str) -> PortProbe | None:
     if (inside := _find_local_path(bridge)) and (outside := find_path(None)):
         with suppress(HostError):  # doctor then makes no claim about forwarding
-            return probe_forwarding(inside, outside)
+            probe = probe_forwarding(inside, outside)
+            # On a busy host, the packet may only have been late. A chain that dropped it rules that out.
+            is_in_doubt = any(entry.dropping_chain is None for entry in probe.blocked)
+            return probe_forwarding(inside, outside) if is_in_doubt else probe
     return None
 
 
