@@ -96,7 +96,10 @@ def test_conflicting_device_is_reported(host: Host) -> None:
     host.run("ip link add weave-tap type veth peer name other")
     with pytest.raises(HostError, match="weave-tap") as caught:
         call_in(host.namespace, open_tap)
-    assert caught.value.hint == "Another device has that name. Remove it with `ip link del weave-tap`."
+    assert caught.value.hint == (
+        "Another device has that name. Deleting it cuts off what uses it."
+        " If nothing does, run 'ip link del weave-tap'."
+    )
 
 
 def test_missing_tun_driver_is_reported(host: Host, tmp_path: Path) -> None:
