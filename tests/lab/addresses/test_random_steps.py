@@ -13,8 +13,9 @@ import pytest
 from tests.lab.addresses.consistency import find_faults
 from tests.lab.addresses.random_steps import REPLACEMENT, Chooser, format_rounds, parse_rounds
 from tests.lab.addresses.step_runner import Runner
+from tests.lab.checks import until
 from tests.lab.networks.shared import run_on
-from tests.lab.operations import address
+from tests.lab.operations import address, names
 
 #: The number of steps without `--minutes`.
 _SHORT_RUN = 40
@@ -162,6 +163,8 @@ def check_unobserved_container(runner, host1):
     """A container that ran only between two observations keeps its address."""
     runner.run(*parse_rounds("host1$ docker rm a1\n& host2$ docker rm -f b2"))
     kept = run_on(host1, "a1", "weave")
+    # The plugin learns from Docker's events whose address it is, just after the start.
+    until(lambda: kept in {entry["Address"] for entry in names(host1)}, 30, "the plugin knows the container")
     reboot, start, stop = parse_rounds("host1! reboot\nhost1$ docker start a1\nhost1$ docker stop a1")
     runner.run(reboot)
     assert runner.seen[0].unexplained == {kept}
