@@ -14,6 +14,7 @@ from weave_cli.base.host_port import host_of, join_host_port
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.system.own_addresses import is_own_address
+from weave_cli.net.addresses import is_ipv6
 from weave_cli.router.context import RouterContext
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.members.records import Profile
@@ -172,6 +173,14 @@ class Upkeep:
             for ip in profile.addresses:
                 if is_present or not is_own_address(ip):  # that check reads all devices
                     names.setdefault(join_host_port(ip, context.options.port), set()).add(profile.name)
-        members = MemberAddresses(names=names, awaited=self.list_awaited())
+        alternatives = {address for profile in profiles for address in self._list_alternatives(profile)}
+        members = MemberAddresses(names=names, awaited=self.list_awaited(), alternatives=alternatives)
         context.node.set_members(members, context.clock())
         return not all(context.node.is_known(profile.name) for profile in profiles)
+
+    def _list_alternatives(self, profile: Profile) -> list[str]:
+        """The member's other addresses, if its last connection used one of its IPv4 addresses."""
+        last = self._peers.contacts.find_address(profile.name)
+        if last not in profile.addresses or is_ipv6(last):
+            return []
+        return [join_host_port(ip, self._context.options.port) for ip in profile.addresses if ip != last]

@@ -55,10 +55,12 @@ class MemberAddresses:
 
     names: the members at each `ip:port`. A reinstalled host shares its address with its predecessor.
     awaited: the members to look for even while this host has a connection.
+    alternatives: the further addresses of members that were last connected at another of theirs.
     """
 
     names: Mapping[str, Set[PeerName]] = field(default_factory=dict)
     awaited: Set[PeerName] = frozenset()
+    alternatives: Set[str] = frozenset()
 
     def list_sought(self, present: Set[PeerName], *, is_alone: bool) -> list[str]:
         """The addresses to dial. One that a host in the mesh has would only lead to a second connection."""

@@ -176,6 +176,7 @@ class ConnectionMaker:
             direct=direct,
             deferred=deferred,
             members=members,
+            alternatives=self.members.alternatives,
             kept=refused,
             preferred=self.direct.list_preferred(named),
             urgent=self._list_urgent(wanted, direct),

@@ -58,8 +58,8 @@ DEFERRAL_S: Final = 2.0
 #: The deferral doubles at this many deferred addresses, as peers in a large mesh have many to dial.
 _DEFERRAL_DOUBLES_AT: Final = 20
 
-#: An absent member is first dialled after this time, so that a target can connect first. Its IPv6 addresses
-#: wait twice as long.
+#: An absent member is first dialled after this time, so that a target can connect first. Its alternative and
+#: IPv6 addresses wait twice as long, because the first connection stays.
 MEMBER_DEFERRAL_S: Final = 2.0
 
 #: The retry interval is reset after a connection that lasted this long.
@@ -128,6 +128,8 @@ class DialPlan:
     deferred: Collection[str] = ()
     #: Wanted only because an absent member had them. Another mesh may be there now, so there is no hurry.
     members: Collection[str] = ()
+    #: Those of them that yield to the address of the member's last connection, such as one in a VPN.
+    alternatives: Collection[str] = ()
     #: They keep their retry interval while they are not wanted.
     kept: Collection[str] = ()
     #: Dialled even while redundant, to replace a connection at a discovered address.
@@ -217,7 +219,8 @@ class Targets:
 
     def _choose_first_wait(self, address: str) -> float:
         if address in self._plan.members:
-            return 2 * MEMBER_DEFERRAL_S if address.startswith("[") else MEMBER_DEFERRAL_S
+            is_second_choice = address.startswith("[") or address in self._plan.alternatives
+            return 2 * MEMBER_DEFERRAL_S if is_second_choice else MEMBER_DEFERRAL_S
         if address in self._plan.deferred:
             deferral_s = DEFERRAL_S * (1 + len(self._plan.deferred) / _DEFERRAL_DOUBLES_AT)
             return self._rng.uniform(deferral_s, 2 * deferral_s)

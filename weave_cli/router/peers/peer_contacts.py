@@ -117,6 +117,11 @@ class PeerContacts:
     def nicknames(self) -> dict[PeerName, str]:
         return {name: contact.nickname for name, contact in self._contacts.items() if contact.nickname}
 
+    def find_address(self, name: PeerName) -> str:
+        """The IP address of the last connection with this peer; empty if unknown."""
+        contact = self._contacts.get(name)
+        return contact.address if contact else ""
+
     def introduced(self, name: PeerName, nickname: str, ip: str) -> None:
         """Record an accepted connection with this peer."""
         self._refusals.pop(ip, None)

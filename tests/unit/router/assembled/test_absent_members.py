@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from tests.unit.router.assembled.hosts import eventually, settle
+from weave_cli.router.members import subsystem
 from weave_cli.router.peers.transport import Transport
 
 _FIVE_MINUTES_S = 300
@@ -108,3 +109,17 @@ async def test_open_invitation_does_not_end_the_backoff_of_its_target(mesh, dial
     await stranger.start()
     await asyncio.sleep(_FIVE_MINUTES_S)
     assert len(dials) <= 70  # different passwords are retried every 10 s
+
+
+async def test_address_of_the_last_connection_is_dialled_before_a_members_others(mesh, dials, monkeypatch):
+    """The first connection stays, so it must not bypass a VPN through which the hosts were connected."""
+    monkeypatch.setattr(subsystem, "_list_own_addresses", lambda ip: [ip, f"127.200.0.{ip.split('.')[3]}"])
+    inviter, member = await mesh.launch(2, is_encrypted=True)
+    await settle()
+    await inviter.stop()
+    await member.stop()
+    dials.clear()
+    await inviter.start()
+    await eventually(lambda: member.address in dials)
+    assert set(dials) == {member.address}
+    await eventually(lambda: any(address.startswith("127.200.") for address in dials))
