@@ -14,8 +14,10 @@ from tests.lab.addresses.crashes import attempt
 from tests.lab.addresses.random_steps import Step
 from tests.lab.checks import until
 from tests.lab.hosts import LabHost
+from tests.lab.operations import report
 from tests.placements import Placement, PlacementHistory
 from weave_cli.base.fixes import RUN
+from weave_cli.router_api.report.address_conflicts import list_yielding
 
 _REPORT_S: Final = 90.0
 
@@ -103,15 +105,28 @@ def describe_reports(address: str, hosts: Iterable[LabHost]) -> str:
 
 
 def resolve_duplicate(duplicate: Duplicate, hosts: Iterable[LabHost]) -> None:
-    """Wait until status shows the duplicate on each host involved, and run what doctor suggests there."""
+    """Wait until each host involved shows the duplicate and who must yield, and run what doctor suggests."""
     involved = [host for host in hosts if host.name in duplicate.hosts]
     for host in involved:
         until(lambda: _shows(host, duplicate.address), _REPORT_S, f"{host.name} shows {duplicate}")  # noqa: B023
+    until(lambda: _have_decided(involved, duplicate.address), _REPORT_S, f"the hosts decide on {duplicate}")
     fixes = [(host, _find_fix(host, duplicate.address)) for host in involved]
     acting = [(host, fix) for host, fix in fixes if RUN in fix or not fix.startswith("#")]
     assert len(acting) < len(fixes), f"no container may keep {duplicate.address}: {fixes}"
     for host, fix in acting:
         attempt(host, accepted(fix), timeout=_REPORT_S)
+
+
+def _have_decided(hosts: Iterable[LabHost], address: str) -> bool:
+    """A host names no user that must yield while it settles a conflict between two definitions."""
+    views = [_list_yielding_hosts(host, address) for host in hosts]
+    assert all(view == views[0] for view in views), f"the hosts name different users: {views}"
+    return bool(views[0])
+
+
+def _list_yielding_hosts(host: LabHost, address: str) -> list[str]:
+    rows = (row for row in report(host).get("DuplicateAddresses", ()) if row["Address"] == address)
+    return [user["NickName"] for row in rows for user in list_yielding(row)]
 
 
 def _find_fix(host: LabHost, address: str) -> str:

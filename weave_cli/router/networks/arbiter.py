@@ -153,6 +153,10 @@ class NetworkArbiter:
             return copy._replace(state=CopyState.PENDING, details=())
         return copy
 
+    def is_settling(self, name: str) -> bool:
+        """Whether this host has yet to restore its definition, or to report that its copy is outdated."""
+        return self.is_waiting and name in self._channel.held and name not in self._reports.ours.problems
+
     def uses_latest(self, peer: PeerName) -> bool:
         """Whether a host's containers use only the latest definitions, as far as it reports them."""
         report = self._reports.current().get(peer)

@@ -44,13 +44,15 @@ class DuplicateMonitor:
         *,
         list_suspects: Callable[[], set[Use]],
         find_owner: Callable[[int], PeerName | None],
+        is_settling: Callable[[str], bool],
     ) -> None:
-        """find_owner: the host that owns an address of the address range."""
+        """find_owner: the host that owns an address of the address range. is_settling: see the arbiter."""
         self._node = node
         self._us = node.local_peer.name
         self._channel = channel
         self._list_suspects = list_suspects
         self._find_owner = find_owner
+        self._is_settling = is_settling
         self._inquiries = inquiries
         self._denied: set[Use] = set()
         self._logged: set[str] = set()
@@ -85,10 +87,12 @@ class DuplicateMonitor:
         address = uses[0].address
         owner = self._find_owner(address - offsets.find(Range(address, address + 1)))
         rightful = next((use for use in uses if use.host == owner), uses[0])
+        # The owner follows from the latest definition, which this host may be about to override.
+        is_open = any(use.host == self._us and self._is_settling(use.network) for use in uses)
         return {
             "Address": format_address(address),
             "IsAllocated": rightful.is_allocated,
-            "Users": [self._describe_user(use, is_rightful=use is rightful) for use in uses],
+            "Users": [self._describe_user(use, is_rightful=is_open or use is rightful) for use in uses],
         }
 
     def _describe_user(self, use: Use, *, is_rightful: bool) -> AddressUser:

@@ -123,6 +123,7 @@ class NetworksSubsystem(Subsystem):
             inquiries,
             list_suspects=self._list_suspects,
             find_owner=addresses.find_owner,
+            is_settling=self.monitor.arbiter.is_settling,
         )
         if self._records is not None:
             self._records.on_repeated.append(self.duplicates.check_soon)

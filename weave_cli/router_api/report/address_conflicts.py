@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TypedDict
+from typing import Final, TypedDict
 
 from weave_cli.base.docker_service import STOP_EFFECT
 from weave_cli.router_api.report.networks import ASK_DOCTOR
+
+#: The advice for a duplicate while no user has to yield.
+UNDECIDED: Final = f"The hosts are still deciding which one keeps it. In a few seconds, run: {ASK_DOCTOR}"
 
 
 class AddressUser(TypedDict):
@@ -18,7 +21,7 @@ class AddressUser(TypedDict):
     """Empty for an exposed host."""
     Network: str
     IsRightful: bool
-    """Whether it keeps the address. That is true for one user, on the host that owns the address."""
+    """Whether it keeps the address. One user does, on the owning host; all do while that is undecided."""
     IsAutomatic: bool
     """Whether a restart gives the container another address."""
 
@@ -55,7 +58,7 @@ def list_yielding(duplicate: DuplicateAddress) -> list[AddressUser]:
 def describe_duplicate_with_fix(duplicate: DuplicateAddress) -> str:
     """Only the container's own host knows how the address was assigned, and thus how to replace it."""
     fixes = (f"On {user['NickName']}, run: {ASK_DOCTOR}" for user in list_yielding(duplicate))
-    return f"{describe_duplicate(duplicate)}. {' '.join(fixes)}"
+    return f"{describe_duplicate(duplicate)}. {' '.join(fixes) or UNDECIDED}"
 
 
 def describe_overlap(overlap: NetworkOverlap) -> str:

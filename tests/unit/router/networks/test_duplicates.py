@@ -12,6 +12,7 @@ from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.mesh_reports import mesh_report
 from tests.unit.router.networks.updates import US, A
 from weave_cli.cli.doctor.checks.duplicates import explain_duplicate
+from weave_cli.cli.doctor.findings import Verdict
 from weave_cli.net.addresses import parse_address, parse_any_address, parse_cidr
 from weave_cli.net.network_definition import Definition
 from weave_cli.router.dns.records.table import RecordTable, StoredRecord
@@ -32,12 +33,14 @@ class Host:
         self.exposures = {}
         self.owners = {parse_address("10.32.8.1"): A}
         self.in_use = True
+        self.settling = set()
         self.monitor = duplicate_monitor.DuplicateMonitor(
             SimpleNamespace(local_peer=SimpleNamespace(name=US), nickname_of={US: "host1", A: "host2"}.get),
             SimpleNamespace(latest={"shop": SHOP}),
             SimpleNamespace(ask_all=self._ask, respond=lambda _, keys: asyncio.sleep(0, {"inUse": keys})),
             list_suspects=lambda: list_suspects(self.records, self.exposures, parse_cidr("10.32.0.0/12")),
             find_owner=self.owners.get,
+            is_settling=self.settling.__contains__,
         )
         self.records.on_repeated.append(self.monitor.check_soon)
 
@@ -101,6 +104,19 @@ def test_an_outdated_network_is_replaced_instead(host):
     assert decided(explain_duplicate(FakeEngine().client, duplicate, [problem], None).fix).startswith(
         "docker stop db && weave network wait"
     )
+
+
+def test_a_duplicate_is_shown_without_a_remedy_while_its_network_is_settling(host):
+    host.put(US, "db")
+    host.put(A, "web", key="name:blog")
+    host.settling.add("blog")
+    assert host.problems()[0].endswith("On host1, run: weave doctor"), "db is on another network"
+    host.settling.add("shop")
+    (duplicate,) = host.report()["DuplicateAddresses"]
+    finding = explain_duplicate(FakeEngine().client, duplicate, [], None)
+    assert finding.verdict is Verdict.FAILURE and not finding.fix.commands
+    for text in (host.problems()[0], str(finding.fix)):
+        assert text.endswith("still deciding which one keeps it. In a few seconds, run: weave doctor")
 
 
 def test_a_name_from_another_host_stays_text(host):

@@ -20,7 +20,12 @@ from weave_cli.host.devices.bridge_addresses import list_bridge_addresses, list_
 from weave_cli.net.addresses import format_address, is_address6, parse_any_address, parse_cidr
 from weave_cli.net.networks import list_uncoordinated_subnets
 from weave_cli.router_api import endpoints
-from weave_cli.router_api.report.address_conflicts import DuplicateAddress, describe_duplicate, list_yielding
+from weave_cli.router_api.report.address_conflicts import (
+    UNDECIDED,
+    DuplicateAddress,
+    describe_duplicate,
+    list_yielding,
+)
 from weave_cli.router_api.report.address_use import AddressSource, UsedAddress
 from weave_cli.router_api.report.duplicate_addresses import (
     IN_USE,
@@ -76,7 +81,7 @@ def explain_duplicate(
     own = next((user for user in yielding if user["IsLocal"]), None)
     if own is None:
         commands = (f"on {user['NickName']}: {ASK_DOCTOR}" for user in yielding)
-        fix = advise("; ".join(commands))
+        fix = advise("; ".join(commands) or UNDECIDED)
     elif own["Container"] and (problem := find_outdated(own["Network"], problems)):
         fix = advise_on_update(client, problem)
     elif local is not None:
