@@ -51,9 +51,10 @@ def check_and_fix_duplicate(hosts, ip, containers):
             [row["users"] for row in data["duplicateAddresses"] if row["address"] == ip] for data in documents
         )
         assert first == second
-        return first and {user["host"]: user["fix"] for user in first[0]}
+        assert first and any(user["fix"] for user in first[0]), "no user has to yield yet"
+        return {user["host"]: user["fix"] for user in first[0]}
 
-    fixes = until(read_fixes, 60, "both hosts report the duplicate")
+    fixes = until(read_fixes, 60, "both hosts report the duplicate, and have decided who keeps the address")
     keeper, loser = sorted(hosts, key=lambda host: bool(fixes[host.name]))
     assert fixes == {keeper.name: None, loser.name: "weave doctor"}
     for host in hosts:
