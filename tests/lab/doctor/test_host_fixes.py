@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
 from tests.advice import accepted, fill_in
@@ -89,7 +91,11 @@ def test_swarm_plugin(spare_host: LabHost) -> None:
     host.run("weave launch && docker swarm init --advertise-addr $HOST1", timeout=LIMIT_S)
     host.run("weave launch-plugin --managed", timeout=LIMIT_S)
     follow(host, "daemons.swarm-plugin: is disabled", "docker plugin disable -f weave:swarm")
-    follow(host, "daemons.swarm-plugin: enabled but does not respond", f"kill -STOP {_SWARM_PLUGIN}")
+    host.run(f"kill -STOP {_SWARM_PLUGIN}")
+    verdict = json.loads(host.run("weave status -o json"))["data"]["verdict"]
+    assert not verdict["healthy"] and "the swarm plugin does not respond" in str(verdict["problems"])
+    follow(host, "daemons.swarm-plugin: enabled but does not respond")
+    assert "swarm plugin" not in str(json.loads(host.run("weave status -o json"))["data"]["verdict"])
 
 
 def test_docker_service(spare_host: LabHost) -> None:

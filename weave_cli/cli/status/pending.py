@@ -11,6 +11,8 @@ from weave_cli.base.settings import Settings, host_root
 from weave_cli.base.unix_connection import has_listener
 from weave_cli.deploy import services
 from weave_cli.deploy.host_config import read_config
+from weave_cli.deploy.managed_plugin import find_ours
+from weave_cli.deploy.plugin_sockets import is_swarm_plugin_listening
 from weave_cli.engine.client import docker_api, open_docker
 from weave_cli.lifecycle.pending import read_pending
 
@@ -34,6 +36,9 @@ def describe_pending(settings: Settings) -> list[str] | None:
         # The router cannot report these: only Docker knows whether their network asks for a smaller MTU.
         if find_smaller_mtus(client):
             messages.append("some containers keep a smaller MTU and lose large datagrams; see 'weave doctor'")
+        # The managed plugin has no liveness file, because it cannot write to the host's /run.
+        if (plugin := find_ours(client)) and plugin.is_enabled and not is_swarm_plugin_listening():
+            messages.append("the swarm plugin does not respond; see 'weave doctor'")
         return messages
     except DamagedFileError as error:
         return [error.message]

@@ -73,7 +73,8 @@ def _summarize(hosts: Sequence[Host], affected: Set[str]) -> tuple[bool, str]:
 
 def _list_unchecked(report: Report, *, has_access: bool) -> Iterator[str]:
     if not has_access:
-        yield "Docker and the stored configuration; 'sudo weave doctor' on the host checks them"
+        subjects = "Docker, any swarm plugin and the stored configuration"
+        yield f"{subjects}; 'sudo weave doctor' on the host checks them"
         if "Plugin" not in report and "plugin" not in report.get("MissingDaemons", ()):
             yield "whether the plugin, which is not running, is turned off on purpose"
     if (ipam := report.get("IPAM")) and not _is_only_owner(ipam, report["Router"]["Name"]):

@@ -91,7 +91,7 @@ def test_no_view_gives_a_false_alarm(fields: dict[str, Any]) -> None:
 
 def test_a_view_says_what_it_cannot_check() -> None:
     assert reach_verdict(mesh_report(2), ()).unchecked == []
-    assert "not checked: Docker and" in "".join(draw_hosts(mesh_report(2), None, width=200))
+    assert "not checked: Docker, any swarm plugin" in "".join(draw_hosts(mesh_report(2), None, width=200))
     (subject,) = reach_verdict(mesh_report(2) | _ipam(1, 2, Reserves=[_FULL]), ()).unchecked
     assert subject.startswith("whether other hosts have free addresses on network shop")
 
