@@ -24,6 +24,7 @@ from tests.kernel.namespaces import call_in
 from tests.kernel.passwords import PASSWORD, password_option
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
+from tests.kernel.test_doctor_firewall_fixes import shell
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.doctor.checks.access import check_access
 from weave_cli.cli.doctor.checks.devices import check_devices
@@ -250,6 +251,43 @@ def test_ports_that_an_operator_has_moved_or_retired_are_no_problem(home):
     detach("vethweblown")
     (finding,) = _diagnose(home)
     run(decided(finding.fix, "apart"))
+    eventually(lambda: f"has taken {_HUB} out of a weave bridge" in status(home), home.log)  # a dead end now
+    run(f"ip link set {_HUB} master {_EDGE.bridge}")
+    wait_until_healthy()
+
+
+def test_a_port_in_another_bridge_is_reported_unless_that_may_lead_to_ours(home):
+    def plug(name, bridge, namespace):
+        run(f"ip link add {name} mtu 1390 master {bridge} up type veth peer name {name} netns {namespace}")
+
+    def wait_until_reported():
+        eventually(lambda: "has taken vethwepl7 out of a weave bridge" in status(home), home.log)
+        assert not status(home).startswith("OK")
+
+    def wait_until_healthy():
+        eventually(lambda: status(home).startswith("OK"), lambda: status(home))
+        assert "devices.detached" not in _list_codes(home)
+
+    _set_up(home)
+    run = home.host.run
+    moved, neighbour = map(home.host.underlay.namespace, ("moved", "neighbour"))
+    run("ip link add other up type bridge")
+    plug("veth1", "other", neighbour)
+    plug("vethwl7", _EDGE.bridge, moved)  # its second network is no way out
+    plug("vethwepl7", "weave", moved)
+    run("ip link set vethwepl7 master other")
+    wait_until_reported()
+
+    # A device of the host, and then a container that is on both bridges.
+    for bridge, peer in (("other", "lan"), ("weave", f"inline netns {neighbour}")):
+        run(f"ip link add way mtu 1390 master {bridge} up type veth peer name {peer}")
+        wait_until_healthy()
+        run("ip link del way")
+        wait_until_reported()
+
+    (finding,) = (each for each in _diagnose(home) if each.code == "devices.detached")
+    assert not finding.fix.commands
+    shell(home.host, decided(finding.fix))
     wait_until_healthy()
 
 

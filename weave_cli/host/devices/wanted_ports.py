@@ -46,15 +46,24 @@ class WantedPorts:
         }
 
     def list_detached(self) -> list[Link]:
-        """Return the ports that are in no bridge. Weave creates each of them as a port of its bridge.
-
-        A port in another bridge was put there on purpose, and may still reach ours through that one.
-        """
+        """Return the ports that are cut off from our bridges. Weave creates each as a port of its bridge."""
+        detached_masters = {None, *self._find_dead_ends()}
         return [
             port
             for port in self._links.values()
-            if port.kind == "veth" and not port.master and self._is_used(port)
+            if port.kind == "veth" and port.master in detached_masters and self._is_used(port)
         ]
+
+    def _find_dead_ends(self) -> set[int]:
+        """Return the indexes of the other bridges from which no frame can reach ours.
+
+        A frame may get there through any device of the host, or through a container on one of our networks.
+        """
+        links = self._links.values()
+        exits = (link for link in links if link.namespace is None or link.namespace in self._namespaces)
+        with_exit = {link.master for link in exits if not is_container_port(link.name)}
+        bridges = {link.index for link in links if link.kind == "bridge"}
+        return bridges - with_exit - self._networks.keys()
 
     def _is_used(self, port: Link) -> bool:
         """Whether it leads to a container, or to the bridge of `weave attach-bridge`."""

@@ -71,9 +71,7 @@ class PortUpkeep:
         # A container's port on docker_gwbridge depends on its other ports, but on no other container's.
         namespaces = {self._links[index].namespace for index in changed} - {None}
         links = [
-            link
-            for link in self._links.values()
-            if link.namespace is None or link.namespace in namespaces or not link.master
+            link for link in self._links.values() if link.namespace is None or link.namespace in namespaces
         ]
         wanted = WantedPorts(links)
         for port in links:
@@ -84,7 +82,7 @@ class PortUpkeep:
                     guard_port(port)
                 set_flags(port, flags)
                 _log_flags(port, before.get(port.index), flags, is_ours=is_ours)
-        return wanted.list_detached()
+        return WantedPorts(self._links.values()).list_detached()
 
     def _read_changed(self, datagrams: list[bytes]) -> set[int]:
         changed = {read_index(body) for datagram in datagrams for _, _, body in split_messages(datagram)}

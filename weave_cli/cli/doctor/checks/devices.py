@@ -9,7 +9,7 @@ from typing import Final
 
 from weave_cli.base.errors import DockerError
 from weave_cli.base.escaping import quote_word
-from weave_cli.base.fixes import Fix, Safe, advise, decide, paste
+from weave_cli.base.fixes import Fix, Safe, advise, decide, offer, paste
 from weave_cli.base.names import BRIDGE, HOST_LINK_PREFIX, host_link
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, warning
@@ -17,7 +17,7 @@ from weave_cli.engine import lookup
 from weave_cli.engine.restart_advice import advise_on_restart
 from weave_cli.host.devices.wanted_filters import DeviceFilters, FilterInputs, Purpose, list_missing_filters
 from weave_cli.host.devices.wanted_ports import FLAG_NAMES, WantedPorts
-from weave_cli.host.netlink.links import list_links
+from weave_cli.host.netlink.links import Link, list_links
 from weave_cli.net.network_limit import NetworkLimit
 
 #: How long the router may take to set the flags of a port that Docker has just created.
@@ -49,7 +49,7 @@ def check_devices(context: CheckContext) -> Iterator[Finding]:
             fix=advise("they need the kernel modules sch_ingress and cls_bpf, and the device's qdisc clsact"),
         )
     for port in detached:
-        yield explain_detached_port(context, port.name, containers.get(port.name))
+        yield explain_detached_port(context, port, containers.get(port.name))
     yield from _check_flags()
 
 
@@ -80,7 +80,8 @@ def explain_missing_filters(context: CheckContext, missing: DeviceFilters, conta
     )
 
 
-def explain_detached_port(context: CheckContext, port: str, container: str | None) -> Finding:
+def explain_detached_port(context: CheckContext, link: Link, container: str | None) -> Finding:
+    port = link.name
     if port.startswith(host_link("")):
         # An isolated network's bridge is removed a minute after its last port has left.
         fix = _advise_restart(context, port, container)
@@ -90,6 +91,8 @@ def explain_detached_port(context: CheckContext, port: str, container: str | Non
     else:  # no command undoes `weave attach-bridge`, so the operator may have done it by hand
         fix = decide("This joins the two bridges again", f"ip link set {quote_word(port)} master {BRIDGE}")
         fix += decide("Or keep them apart for good", f"ip link del {quote_word(port)}")
+    if link.master and fix.commands:  # the operator may have moved it on purpose
+        fix = offer(fix, "This takes the port out of the other bridge that it is in now")
     owner = f" of container {container}" if container else ""
     return failure(
         "devices.detached",
