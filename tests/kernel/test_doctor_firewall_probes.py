@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from tests.advice import decided
-from tests.fakes.mesh_reports import mesh_report
+from tests.fakes.mesh_reports import absent_host_report, mesh_report
 from tests.kernel.namespaces import Host, Underlay, call_in
 from tests.kernel.test_doctor_firewall_fixes import shell
 from tests.lab.firewalls import find_nft
@@ -75,6 +75,33 @@ def test_closed_ports_are_a_note_only_while_this_host_reaches_all_others_itself(
     assert judge_ports(host, dead_targets=["10.0.0.9:6783"]) is Verdict.WARNING
     shell(host, decided(finding.fix))
     assert judge_ports(host, dials=False) is Verdict.OK
+
+
+@pytest.mark.parametrize(
+    ("rule", "verdict"),
+    [("-P INPUT DROP", Verdict.WARNING), ("-A INPUT -p udp --dport 6784 -j DROP", Verdict.FAILURE)],
+)
+def test_a_lost_target_is_no_reason_to_open_ports(host: Host, rule: str, verdict: Verdict) -> None:
+    def is_opening_advised(*targets: str, dials: bool = True, was_connected: bool = True) -> bool:
+        report = absent_host_report(info="dial tcp 10.0.0.7:6783: i/o timeout")
+        report["Router"]["Targets"] = list(targets)
+        report["Router"]["Connections"][0]["Outbound"] = dials
+        if not was_connected:
+            report["Router"]["UnreachablePeers"][0]["Address"] = ""
+        context = CheckContext(settings=read_settings({}), report=report)
+        findings = call_in(host.namespace, lambda: list(check_firewall(read_firewall(context))))
+        (finding,) = (each for each in findings if each.code in ("firewall.ports", "firewall.policy"))
+        assert finding.verdict is verdict
+        assert ("may be down" in finding.why) != bool(finding.fix.commands)
+        return bool(finding.fix.commands)
+
+    shell(host, f"{_ADMIT_REPLIES}; iptables {rule}")
+    assert not is_opening_advised("10.0.0.7:6783")
+    assert is_opening_advised(), "a member is dialled even if it is behind NAT"
+    assert is_opening_advised("10.0.0.7", dials=False)
+    assert is_opening_advised("10.0.0.7", was_connected=False)
+    shell(host, "iptables -D INPUT 1")
+    assert is_opening_advised("10.0.0.7"), "the replies are dropped too"
 
 
 def test_a_host_that_dials_still_needs_the_replies(host: Host) -> None:

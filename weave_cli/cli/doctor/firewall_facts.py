@@ -113,6 +113,7 @@ def read_firewall(context: CheckContext) -> FirewallState:
         probe_error=probe_error,
         admits_neighbours=not peers and _admits_neighbours(port_probe),
         only_dials=directions == {"outbound"},
+        misses_targets=context.report is not None and _misses_targets(context.report),
         only_accepts=directions is not None and "outbound" not in directions,
         tunnel_probe=tunnel_probe,
         forward_probe=forward_probe,
@@ -210,6 +211,17 @@ def _find_directions(report: Report | None) -> set[str] | None:
         return None
     connections = find_live_connections(report["Router"]).values()
     return {"outbound" if connection["Outbound"] else "inbound" for connection in connections}
+
+
+def _misses_targets(report: Report) -> bool:
+    """Only configured targets count, because a host also dials missing members that are behind NAT."""
+    router = report["Router"]
+    targets = {host_of(target) for target in router["Targets"] or ()}
+    missing = (*router.get("SilentPeers", ()), *router.get("UnreachablePeers", ()))
+    lost_targets = {peer["Name"] for peer in missing if peer["Address"] in targets}
+    unhealthy = {host.key for host in list_hosts(report) if host.needs_attention}
+    has_inbound = not all(connection["Outbound"] for connection in router["Connections"])
+    return bool(unhealthy) and unhealthy <= lost_targets and not has_inbound
 
 
 def _list_peers(context: CheckContext, *, ipv6: bool) -> list[str]:

@@ -42,6 +42,8 @@ class FirewallState:
     """No peer is known, and the ports are closed to the internet but open to this host's private network."""
     only_dials: bool = False
     """Every other host is reached, and none of them has connected to this one."""
+    misses_targets: bool = False
+    """No host has connected to this one, and each that has a problem was lost at an address that it dials."""
     only_accepts: bool = False
     """No other host is missing, and this one has connected to none of them."""
     tunnel_probe: PortProbe | None = None

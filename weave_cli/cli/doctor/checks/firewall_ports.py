@@ -16,6 +16,7 @@ from weave_cli.host.firewall.listed_rules import Blocker, find_blockers, find_re
 from weave_cli.host.firewall.probe_results import BlockedPort, DroppingChain, Port, PortProbe
 
 _BLOCKED_PORT_EFFECT: Final = "other hosts cannot connect, or traffic takes a slower path"
+_MAY_BE_DOWN: Final = "this host needs no open port to reach the hosts that it has lost; they may be down"
 
 
 def check_mesh_ports(state: FirewallState) -> Iterator[Finding]:
@@ -132,6 +133,9 @@ def _describe_blocker(blocker: Blocker, state: FirewallState) -> Finding:
         return note("firewall.ports", message, why=reason, fix=_offer_if_needed(rules, sources, state))
     # Without replies, this host can still connect to the others.
     report = warning if blocker.drops_replies else failure
+    if admits_clients and state.misses_targets and _can_dial([blocker.port], state):
+        fix = _offer_if_needed(rules, sources, state)
+        return report("firewall.ports", message, why=_MAY_BE_DOWN, fix=fix)
     return report("firewall.ports", message, why=_BLOCKED_PORT_EFFECT, fix=_offer(rules, sources, state))
 
 
@@ -148,6 +152,9 @@ def _describe_blocked(
     message = f"{name_culprit(dropping_chain, state)} blocks {format_ports(ports)} from other hosts"
     if reason := _find_excuse(ports, state):
         return note("firewall.policy", message, why=reason, fix=_offer_if_needed(rules, sources, state))
+    if state.misses_targets and _can_dial(ports, state):
+        fix = _offer_if_needed(rules, sources, state)
+        return warning("firewall.policy", message, why=_MAY_BE_DOWN, fix=fix)
     return warning("firewall.policy", message, why=_BLOCKED_PORT_EFFECT, fix=_offer(rules, sources, state))
 
 
@@ -155,10 +162,15 @@ def _find_excuse(ports: Sequence[Port], state: FirewallState) -> str:
     """Say why these closed ports may be as intended; empty if they are a problem."""
     if state.admits_neighbours:
         return "only hosts in this host's local network can connect to it"
-    drops_replies = any(entry.drops_replies for entry in state.blocked if entry.port in ports)
-    if state.only_dials and state.port_probe and not drops_replies:
+    if state.only_dials and _can_dial(ports, state):
         return "this host connects to the others itself, and needs no open port for that"
     return ""
+
+
+def _can_dial(ports: Sequence[Port], state: FirewallState) -> bool:
+    """Whether the probe has shown that replies get through these closed ports."""
+    drops_replies = any(entry.drops_replies for entry in state.blocked if entry.port in ports)
+    return state.port_probe is not None and not drops_replies
 
 
 def _offer(rules: fixes.Rules, sources: Sequence[str], state: FirewallState) -> Fix:
