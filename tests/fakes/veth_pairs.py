@@ -34,6 +34,9 @@ class FakeVethPairs(VethPairs):
     async def ensure_guest(self, endpoint_id: str) -> None:
         pass
 
+    def exists(self, endpoint_id: str) -> bool:
+        return self.is_present(host_link(endpoint_id))
+
     def is_present(self, name: str) -> bool:
         """Whether the host has that interface. Guest ends are in containers, unless listed in `devices`."""
         return name in self.devices or name in map(host_link, self.created)

@@ -136,9 +136,10 @@ class Journal:
         rows = self._rows(f"SELECT {columns} FROM endpoints WHERE id = ?", endpoint_id)
         return Endpoint(*rows[0]) if rows else Endpoint()
 
-    def has_endpoints(self, network_id: str) -> bool:
-        """Whether the network has endpoints that Docker has not deleted."""
-        return bool(self._rows("SELECT 1 FROM endpoints WHERE NOT is_gone AND network = ?", network_id))
+    def list_endpoints_on(self, network_id: str) -> list[str]:
+        """The IDs of the network's endpoints that Docker has not deleted."""
+        rows = self._rows("SELECT id FROM endpoints WHERE NOT is_gone AND network = ?", network_id)
+        return [endpoint_id for (endpoint_id,) in rows]
 
     def save_endpoint(
         self,

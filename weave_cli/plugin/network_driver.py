@@ -180,7 +180,8 @@ class NetworkDriver:
             network_id = self.journal.read_endpoint(endpoint_id).network
             config = self.journal.find_network(network_id)
             self.journal.mark_endpoint_gone(endpoint_id)
-            if self.journal.has_endpoints(network_id):
+            # Docker 29 does not delete the endpoints from before a power cut, but their pairs are gone.
+            if any(map(self.links.exists, self.journal.list_endpoints_on(network_id))):
                 config = None  # its devices are still in use
         except WeaveError as error:
             log.error("endpoint %s: %s", endpoint_id, error)

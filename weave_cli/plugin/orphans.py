@@ -195,7 +195,7 @@ class Cleaner:
             if (
                 known is not None
                 and known.isolated_network != config.isolated_network
-                and self._journal.has_endpoints(network.id)
+                and self._journal.list_endpoints_on(network.id)
             ):
                 log.warning(
                     "network %s has options that were unknown when its first container connected:"

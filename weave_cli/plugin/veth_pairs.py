@@ -126,6 +126,9 @@ class VethPairs:
             else:  # Docker will replace the random MAC address, so it must not be announced
                 await self.create(endpoint_id, None)
 
+    def exists(self, endpoint_id: str) -> bool:
+        return is_link_present(host_link(endpoint_id))
+
     def delete_later(self, endpoint_id: str) -> None:
         """Delete the endpoint's pair in the background: the kernel needs 20 ms, and Docker need not wait."""
         self._pending_deletions.append(endpoint_id)
@@ -177,7 +180,7 @@ class VethPairs:
         while self._pending_deletions:
             endpoint_id = self._pending_deletions[0]
             try:
-                if is_link_present(host_link(endpoint_id)):
+                if self.exists(endpoint_id):
                     await self.delete(host_link(endpoint_id))
                 self._journal.remove_endpoint(endpoint_id)
             except (HostError, StoreError) as error:

@@ -178,8 +178,6 @@ def check_edge_with_isolation(internet: Internet, server: LabHost, home: LabHost
     """With Traefik as a hub, the sites work after edge was created again with --isolate-containers."""
     in_project(home, "docker rm -f client && docker compose down")
     in_project(server, "docker rm -f intruder && docker compose down")
-    # Soon after a power cut, a host can count as a user of the network for another minute.
-    until(lambda: home.name not in server.run("weave network ls edge"), 120, "home has left edge")
     (create,) = re.findall(r"^server\$ (weave network create .+)$", GUIDE, re.MULTILINE)
     created = server.sh(f"weave network rm edge && {create} --isolate-containers", timeout=120)
     warning = "WARNING: network edge was created again"

@@ -207,9 +207,9 @@ def test_finds_the_network_of_an_endpoint(path: str) -> None:
     journal.save_endpoint("e2", "n2", "10.32.0.2/12")
     assert journal.find_network(journal.read_endpoint("e1").network) == CONFIG
     assert journal.find_network(journal.read_endpoint("e2").network) is None
-    assert journal.has_endpoints("n1") and journal.has_endpoints("n2")
+    assert journal.list_endpoints_on("n1") and journal.list_endpoints_on("n2")
     journal.mark_endpoint_gone("e1")
-    assert not journal.has_endpoints("n1")
+    assert not journal.list_endpoints_on("n1")
     assert journal.list_networks() == [("n1", CONFIG)]
     journal.close()
 

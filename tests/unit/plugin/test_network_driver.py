@@ -85,6 +85,18 @@ async def test_isolated_network_is_reported_when_a_container_leaves(tmp_path: Pa
         assert host.unused == ["key"]
 
 
+async def test_only_endpoints_with_a_veth_pair_keep_a_network_in_use(tmp_path: Path) -> None:
+    async with running_drivers(tmp_path) as host:
+        host.journal.save_network("n1", NetworkConfig(driver="weave", isolated_network="key"))
+        host.journal.save_endpoint("before-power-cut", "n1", "10.48.0.1/24")
+        for endpoint in ("e1", "e2"):
+            await host.connect("n1", endpoint, f"sandbox-{endpoint}")
+        await host.call("NetworkDriver.DeleteEndpoint", NetworkID="n1", EndpointID="e1")
+        assert host.unused == []
+        await host.call("NetworkDriver.DeleteEndpoint", NetworkID="n1", EndpointID="e2")
+        assert host.unused == ["key"]
+
+
 async def test_failed_endpoint_is_cleaned_up(tmp_path: Path) -> None:
     async with running_drivers(tmp_path) as host:
         host.links.error = "weave bridge not present. Did you launch weave?"
