@@ -7,6 +7,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Set
 from typing import Final
 
+from weave_cli.base.durations import looks_like_duration, parse_duration
 from weave_cli.base.escaping import escape_line
 from weave_cli.router_api.discovery import PROJECT_LABEL, SERVICE_LABEL, LabelConflict
 
@@ -27,8 +28,6 @@ _SERVICE_DEFAULTS: Final = {
     "loadbalancer.sticky.cookie.secure": "false",
 }
 _BOOLEANS: Final = {"1": "true", "t": "true", "true": "true", "0": "false", "f": "false", "false": "false"}
-_DURATION: Final = re.compile(r"(\d{1,9})(ms|s|m|h|)")
-_UNIT_MS: Final = {"ms": 1, "": 1000, "s": 1000, "m": 60_000, "h": 3_600_000}
 _MAX_REPORTED: Final = 20
 _MAX_NAME_LENGTH: Final = 80
 
@@ -143,8 +142,8 @@ def _normalize_service(options: Mapping[str, str]) -> dict[str, str]:
 
 
 def _normalize_value(name: str, value: str) -> str:
-    if name.endswith(("interval", "timeout")) and (match := _DURATION.fullmatch(value)):
-        return f"{int(match[1]) * _UNIT_MS[match[2]]}ms"
+    if name.endswith(("interval", "timeout")) and looks_like_duration(value):
+        return f"{parse_duration(value):.6f}s"
     return _BOOLEANS.get(value.lower(), value)
 
 

@@ -69,6 +69,9 @@ def test_replicas_conflict_if_their_service_differs_in_more_than_its_server(
         ("passhostheader=0", "", True),
         ("healthcheck.interval=60s", "healthcheck.interval=1m", False),
         ("healthcheck.timeout=10", "healthcheck.timeout=10000ms", False),
+        ("healthcheck.interval=1m30s", "healthcheck.interval=90s", False),
+        ("healthcheck.timeout=0.7s", "healthcheck.timeout=700ms", False),
+        pytest.param(f"healthcheck.timeout={'9' * 5000}s", "healthcheck.timeout=1s", True, id="huge"),
         ("healthcheck.interval=1s", "healthcheck.interval=1m", True),
         ("healthcheck.path=/ healthcheck.interval=30s healthcheck.timeout=5s", "healthcheck.path=/", False),
         (
