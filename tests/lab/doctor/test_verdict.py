@@ -119,17 +119,18 @@ def _break_paths(lab: Lab, host: LabHost, other: LabHost, can_reach: Callable[[]
         _assert_none_ok(host, "out of a weave bridge")
         assert not can_reach()
 
+    for port in (6783, 6784):
+        lab.block_udp(port, other)
+    _assert_none_ok(host, "UDP 6783 and 6784 are blocked")
+    assert not can_reach()
+    lab.unblock()
+    _wait_until_ok(host)
+
+    # This comes last, because TCP stays backed off for a while, which would delay the next diagnosis.
     lab.cut(other)
     _assert_none_ok(host, "not responding")
     assert not can_reach()
     lab.heal(other)
-    _wait_until_ok(host)
-
-    for port in (6783, 6784):
-        lab.block_udp(port, other)
-    _assert_none_ok(host, "not responding")
-    assert not can_reach()
-    lab.unblock()
 
 
 def _fail_at_boot(host: LabHost) -> None:
