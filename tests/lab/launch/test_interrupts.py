@@ -11,6 +11,7 @@ from typing import Final
 import pytest
 
 from tests.lab import cleanup
+from tests.lab.checks import until
 from tests.lab.hosts import LabHost
 from tests.lab.operations import report
 from tests.lab.queries import enter
@@ -111,12 +112,18 @@ def test_stop_and_reset_do_all_or_nothing(launched_host: LabHost) -> None:
 def _check_atomic(host: LabHost, command: str, undo: str, count: int) -> None:
     """undo: a shell command that reverts `command`."""
     unchanged = state(host)
+
+    def revert() -> None:
+        host.run(undo, timeout=120)
+        # The address of a removed container is released after `docker rm` has returned.
+        until(lambda: state(host) == unchanged, 30, f"'{undo}' has taken effect")
+
     began = time.monotonic()
     host.run(f"weave {command}", timeout=120)
     lasted = time.monotonic() - began
     changed = state(host)
     assert changed != unchanged
-    host.run(undo, timeout=120)
+    revert()
     for index in range(count):
         # Denser towards the end, since a command spends its first half on imports.
         moment = lasted * math.sqrt((index + 0.5) / count)
@@ -133,8 +140,8 @@ def _check_atomic(host: LabHost, command: str, undo: str, count: int) -> None:
                 continue
             host.run(f"weave {command}", timeout=120)
             assert state(host) == changed, f"run again {context}"
-        host.run(undo, timeout=120)
+        revert()
     if current == unchanged and "rolled back" not in result.stderr:
         host.run(f"weave {command}", timeout=120)
         assert state(host) == changed, f"run again {context}"
-        host.run(undo, timeout=120)
+        revert()
