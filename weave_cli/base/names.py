@@ -38,6 +38,8 @@ GUEST_LINK: Final = "ethwe"
 HOST_LINK_PREFIX: Final = "vethwepl"
 #: The other end, until it is moved into the container.
 GUEST_LINK_PREFIX: Final = "vethwepg"
+#: The firewall's probes. They look like the plugin's pairs, so a reset removes what a killed process leaves.
+PROBE_LINK_PREFIX: Final = "vethwlt"
 #: The plugin's veth pairs are named after this many digits of Docker's endpoint ID.
 _ENDPOINT_DIGITS: Final = 9
 #: Followed by the bridge's name: the two ends of a veth pair created by `weave attach-bridge`.

@@ -8,7 +8,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from weave_cli.base.names import BRIDGE_VETH_PEER_PREFIX, BRIDGE_VETH_PREFIX, DOCKER_GATEWAY_BRIDGE
+from weave_cli.base.names import (
+    BRIDGE_VETH_PEER_PREFIX,
+    BRIDGE_VETH_PREFIX,
+    DOCKER_GATEWAY_BRIDGE,
+    PROBE_LINK_PREFIX,
+)
 from weave_cli.host.devices.port_guard import DOCKER_BRIDGES, FORWARD_ALL, HAIRPIN, ISOLATED
 from weave_cli.host.devices.port_mtus import is_container_port
 from weave_cli.host.netlink.endpoint_requests import PortOption
@@ -67,6 +72,8 @@ class WantedPorts:
 
     def _is_used(self, port: Link) -> bool:
         """Whether it leads to a container, or to the bridge of `weave attach-bridge`."""
+        if port.name.startswith(PROBE_LINK_PREFIX):
+            return False  # the kernel takes it out of the bridge just before deleting it
         if is_container_port(port.name):
             return port.namespace is not None
         other_end = self._links.get(port.peer)

@@ -17,6 +17,7 @@ from typing import Final, NamedTuple
 
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_text import clean_name
+from weave_cli.base.names import PROBE_LINK_PREFIX
 from weave_cli.host.devices.veth import create_endpoint_veth
 from weave_cli.host.firewall.iptables import LEGACY, NFT, find_backend, for_ipv6, list_rules
 from weave_cli.host.firewall.native_rules import INCOMPATIBLE_MARK, UNKNOWN
@@ -48,8 +49,6 @@ from weave_cli.host.system.binaries import run_program
 from weave_cli.host.system.sysctls import set_sysctls
 from weave_cli.net.addresses import Cidr, format_address, is_ipv6, parse_any_cidr
 
-#: Matches the prefix of container veth pairs, so that a reset removes what a killed process leaves behind.
-_PREFIX: Final = "vethwlt"
 _BRIDGE_TIMEOUT_S = 1.0
 _PORT_TIMEOUT_S = 0.5
 _REMOTE_DEVICE: Final = "other"  # the simulated remote host's device
@@ -87,7 +86,7 @@ def probe_bridge(subnet: Cidr) -> BridgeProbe:
 @contextmanager
 def _endpoint(letters: str, address: int) -> Iterator[_Endpoint]:
     """Create a container-like endpoint: a veth pair into a new network namespace."""
-    host_end, guest_end = (f"{_PREFIX}{os.getpid()}{letter}" for letter in letters)
+    host_end, guest_end = (f"{PROBE_LINK_PREFIX}{os.getpid()}{letter}" for letter in letters)
     with open_new_namespace() as namespace:
         try:
             mac = create_endpoint_veth(host_end, guest_end).mac
