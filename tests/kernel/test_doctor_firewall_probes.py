@@ -189,6 +189,8 @@ def test_forwarding_is_a_warning_unless_dockers_own_containers_are_stopped_too(h
     assert judge() is Verdict.WARNING
     shell(host, "nft add rule inet own forward iifname docker_gwbridge accept")
     assert judge() is Verdict.OK
+    (finding,) = diagnose(host, "forward")
+    assert "the filter rules allow HTTPS from docker_gwbridge to 192.0.2.1" in finding.message
     shell(host, "iptables -t nat -N DOCKER; iptables -P FORWARD DROP")
     (finding,) = diagnose(host, "forward")
     assert finding.verdict is Verdict.WARNING and "restart docker" in decided(finding.fix)

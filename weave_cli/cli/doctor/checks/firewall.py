@@ -178,9 +178,11 @@ def _check_bridge(probe: BridgeProbe, state: FirewallState) -> Iterator[Finding]
 
 
 def _check_forwarding(probe: PortProbe, state: FirewallState) -> Finding:
-    traffic = f"HTTPS from {DOCKER_GATEWAY_BRIDGE} to the internet{describe_skipped(probe)}"
+    destination = f"{probe.other}, which stands for the internet"
+    traffic = f"HTTPS from {DOCKER_GATEWAY_BRIDGE} to {destination}{describe_skipped(probe)}"
     if not probe.blocked:
-        return ok("firewall.forward", f"the firewall forwards {traffic}")
+        # The probe covers neither NAT nor whether the kernel forwards at all.
+        return ok("firewall.forward", f"the filter rules allow {traffic}")
     chain = probe.blocked[0].dropping_chain
     message = f"{chain or 'the firewall'} blocks {traffic}"
     why = "containers on weave's networks use that bridge for all connections to other machines"
