@@ -103,8 +103,9 @@ def test_launch_does_all_or_nothing(host: LabHost) -> None:
     _check_atomic(host, "launch", "weave reset --force", 2)
 
 
-def test_stop_and_reset_do_all_or_nothing(launched_host: LabHost) -> None:
-    host = launched_host
+def test_stop_and_reset_do_all_or_nothing(host: LabHost) -> None:
+    # A running mesh may have docker_gwbridge from an earlier test, which a launch would not bring back.
+    host.run("weave launch", timeout=120)
     _check_atomic(host, "stop", "weave launch", 1)
     _check_atomic(host, "reset", "weave launch", 1)
 
