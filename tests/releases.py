@@ -25,6 +25,7 @@ VERSIONS: Final = {
     "942d1a49": "0.10.0",
     "964e9d80": "0.10.1",
     "16d81648": "0.10.2",
+    "fd6526b6": "0.10.3",
 }
 RELEASES: Final = tuple(VERSIONS)
 

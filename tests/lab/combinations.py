@@ -28,7 +28,7 @@ class Configuration(NamedTuple):
     mtu: Literal["default", "option", "underlay"]
     """What lowers the MTU: WEAVE_MTU, or the link between the hosts."""
     attach: Literal["plugin", "proxy", "attach"]
-    release: Literal["current", "964e9d80", "16d81648"]
+    release: Literal["current", "16d81648", "fd6526b6"]
     """The code that launches the hosts. An earlier release is then upgraded."""
     ipv6: bool = False
     """Containers have IPv6 addresses."""
@@ -103,15 +103,15 @@ ALL: Final = _parse("""
       expose forward ephemeral expose_network services isolate_containers only_networks
 20.10 ipv4 invited  isolated  family  underlay attach current
       ipv6 discovery expose_network isolate_containers ip_range
-20.10 dual none     automatic address option   attach 964e9d80
+20.10 dual none     automatic address option   attach fd6526b6
       ipv6 expose discovery ip_range only_networks
-20.10 ipv4 password automatic address default  proxy  964e9d80
+20.10 ipv4 password automatic address default  proxy  fd6526b6
       dns_default no_shortcut expose_network ip_range
 20.10 ipv4 trusted  internal  all     default  attach 16d81648
       expose forward
-28.5  dual dialled  internal  all     underlay attach 964e9d80
+28.5  dual dialled  internal  all     underlay attach fd6526b6
       dns_default no_shortcut services ip_range
-28.5  ipv6 invited  internal  address option   plugin 964e9d80
+28.5  ipv6 invited  internal  address option   plugin fd6526b6
       dns_default no_shortcut expose_network services
 28.5  ipv6 invited  automatic all     default  proxy  16d81648
       ipv6 forward ephemeral no_shortcut ip_range only_networks
@@ -125,6 +125,6 @@ ALL: Final = _parse("""
       ipv6 forward discovery services isolate_containers only_networks
 28.5  ipv6 trusted  automatic address underlay plugin current
       ipv6 dns_default discovery expose_network services isolate_containers ip_range only_networks
-28.5  dual trusted  isolated  family  option   proxy  964e9d80
+28.5  dual trusted  isolated  family  option   proxy  fd6526b6
       forward ephemeral no_shortcut discovery services isolate_containers
 """)
