@@ -21,6 +21,7 @@ from weave_cli.attach.addresses.runner import AddressRunner
 from weave_cli.attach.addresses.table import Key
 from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import RouterError, StoreError, UsageError, WeaveError
+from weave_cli.base.names import SWARM_DRIVER
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.network_config import NetworkConfig, default_config, parse_config, unknown_options
@@ -28,6 +29,7 @@ from weave_cli.net.network_limit import list_keys
 from weave_cli.net.networks import AUTOMATIC, derive_isolated_network
 from weave_cli.net.only_networks import Use, describe_refusal
 from weave_cli.net.roles import Role
+from weave_cli.net.unsupported_options import check_supported
 from weave_cli.plugin import protocol
 from weave_cli.plugin.endpoint_roles import choose_mac, choose_role
 from weave_cli.plugin.gateway_keeper import GatewayKeeper
@@ -92,6 +94,9 @@ class NetworkDriver:
         request = protocol.parse_create_network(body)
         config = parse_config(self.name, request.network_id, request.options)
         self.admission.check_listed(config)
+        # Docker creates a swarm's network on a host whenever a task needs it, so it may be an old one.
+        if self.name != SWARM_DRIVER and not self.admission.shared_networks.has_defined(request.options):
+            check_supported(request.options, is_internal=request.is_internal)
         if unknown := unknown_options(request.options):
             log.warning("network %s: unknown options %s", request.network_id, ", ".join(unknown))
         if not self.is_global and _DOCKER_ADDRESS_SPACES.intersection(request.address_spaces):

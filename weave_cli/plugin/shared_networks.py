@@ -6,12 +6,12 @@ import asyncio
 import json
 import logging
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from weave_cli.base.backoff import Backoff
 from weave_cli.base.errors import DockerError, RouterError, StoreError, UsageError
-from weave_cli.base.names import SHARED_LABEL
+from weave_cli.base.names import SHARED_KEY_OPTION, SHARED_LABEL
 from weave_cli.daemon.tasks import wait_for_event
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import Attachment, list_attachments, list_driver_networks
@@ -77,6 +77,14 @@ class SharedNetworks(NetworkKeeper):
         """Raise UsageError if no new container may join this network."""
         if name := self._refusing.get(network_id):
             raise UsageError(f"{OUTDATED_NETWORK} {name}: 'weave doctor' shows how to replace it")
+
+    def has_defined(self, options: Mapping[str, object]) -> bool:
+        """Whether these driver options come from a definition in the router's list."""
+        return any(
+            options.get(SHARED_KEY_OPTION) == entry.key
+            and dict(entry.definition.options).items() <= options.items()
+            for entry in self._entries or ()
+        )
 
     def check_again(self) -> None:
         """Compare again, because Docker or the router was unavailable."""

@@ -270,11 +270,12 @@ DIFFERENCES = {
         iptables -I $rule; works inside client ping -c1 -W2 $OUTSIDE; iptables -D $rule""",
     ),
     "options of the bridge driver": Scenario(
-        f"""$CREATE --opt {BINDING}=127.0.0.1 own >/dev/null 2>&1; NET=own serve one -p 8081:80
-        get $HOST1:8081 outside; docker rm -f one >/dev/null; $REMOVE own >/dev/null""",
+        f"""$CREATE --opt {BINDING}=127.0.0.1 own >/dev/null 2>&1 || echo refused
+        NET=own serve one -p 8081:80; get $HOST1:8081 outside
+        docker rm -f one >/dev/null; $REMOVE own >/dev/null""",
         "unreachable",
         difference="The network has options of the bridge driver, such as `host_binding_ipv4`",
-        on_weave="served",
+        on_weave="refused unreachable",
         remedy="serve one -p 127.0.0.1:8081:80; get $HOST1:8081 outside",
     ),
     "full-size packets": Scenario(

@@ -19,6 +19,9 @@ from weave_cli.base.settings import is_older
 def test_a_network_is_the_same_on_all_hosts_isolated_and_has_names(joined_pair):
     host1, host2 = joined_pair
     host2.run("weave network create --subnet 10.33.1.0/24 --opt works.weave.multicast=true blog")
+    loopback = "--opt com.docker.network.bridge.host_binding_ipv4=127.0.0.1"
+    for create in ("weave network create", "docker network create --driver weave"):
+        assert_refused(host1.sh(f"{create} {loopback} private"), "-p 127.0.0.1:8080:80")
     assert networks(host1) == networks(host2) == {"shop", "blog"}
     subnets = "docker network inspect -f '{{range .IPAM.Config}}{{.Subnet}}{{end}}' shop blog"
     assert host1.run(subnets) == host2.run(subnets)

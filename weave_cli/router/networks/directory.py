@@ -27,6 +27,7 @@ from weave_cli.net.network_definition import (
 )
 from weave_cli.net.networks import derive_isolated_network
 from weave_cli.net.only_networks import describe_unlisted
+from weave_cli.net.unsupported_options import check_supported
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.definitions import (
     Held,
@@ -177,6 +178,7 @@ class NetworkDirectory:
         """
         subnet = parse_subnet(request.subnet) if request.subnet else None
         whole = self._check_new(name)
+        check_supported(request.options, is_internal=request.is_internal)
         options = prepare_options(request.options, subnet)
         if IPV6_OPTION in options:
             self._check_ipv6_mtu(options.get(MTU_OPTION, ""))
