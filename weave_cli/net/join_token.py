@@ -72,6 +72,12 @@ def parse_token(pasted: str) -> Token:
     _, prefix, rest = text.partition(PREFIX)
     if not prefix:
         raise UsageError(f"not a token: it must start with {PREFIX}; {_COPY_AGAIN}", code=Code.BAD_TOKEN)
+    if "--only-networks" in rest:
+        raise UsageError(
+            "the token is followed by --only-networks",
+            hint="Give only the token, and add that option to the command.",
+            code=Code.BAD_TOKEN,
+        )
     length = rest[:2]
     body = rest[2:]
     with suppress(ValueError, struct.error, UsageError):

@@ -77,7 +77,7 @@ def test_hosts_join_with_a_token_and_one_is_revoked(lab: Lab, family: int) -> No
     assert len(base64.b64decode(secret)) == 32
     line = one.run("weave invite")
     token = line.split()[3]
-    assert line == f"weave launch --join {token}  # valid for one host, for one hour"
+    assert line == f"weave launch --join {token}"
 
     # A failed join changes nothing, and leaves the token valid. Of two hosts, one wins.
     assert_refused(others[0].sh(f"weave launch --join {token} --port 6783"), "the inviter has 7000")

@@ -40,6 +40,11 @@ def test_a_pasted_token_is_read(pasted: str) -> None:
     assert parse_token(pasted) == TOKEN
 
 
+def test_a_limit_after_the_token_is_not_lost() -> None:
+    with pytest.raises(UsageError, match="followed by --only-networks"):
+        parse_token(f"weave launch --join {TEXT} --only-networks edge\n")
+
+
 def test_every_truncation_and_every_typo_is_detected() -> None:
     assert {code_of(TEXT[:end]) for end in range(len(PREFIX), len(TEXT))} == {Code.TOKEN_TRUNCATED}
     for index in range(len(PREFIX) + 2, len(TEXT)):

@@ -18,6 +18,7 @@ from weave_cli.cli.output.console import format_list
 from weave_cli.deploy.router_call import call_router
 from weave_cli.deploy.status import read_report
 from weave_cli.net.join_advice import TAKE_BACK
+from weave_cli.net.only_networks import format_option
 from weave_cli.router_api import members
 from weave_cli.router_api.error_reasons import RequestRefusedError
 from weave_cli.router_api.members import RevocationPlan
@@ -46,6 +47,7 @@ def create_invitation(
     settings: Settings, uses: int, lifetime_s: int, addresses: tuple[str, ...], dial: str, *, is_quiet: bool
 ) -> None:
     members.check_dial_options(dial, uses, addresses)
+    listed = read_report(settings).get("OnlyNetworks", ())
     call = members.invite(uses=uses, lifetime_s=lifetime_s, addresses=addresses, dial=dial)
     invitation = call_router(lambda api: api.send(call), settings)
     if dial and "dial" not in invitation:
@@ -57,9 +59,17 @@ def create_invitation(
     size, unit = next(
         pair for pair in ((_HOUR_S, "hour"), (60, "minute"), (1, "second")) if not lifetime_s % pair[0]
     )
-    remark = f"valid for {_count(uses, 'host')}, for {_count(lifetime_s // size, unit)}"
-    text = invitation["token"] if is_quiet else f"weave launch --join {invitation['token']}  # {remark}"
-    _emit([invitation], f"{text}\n")
+    limit = format_option(listed) if listed else ""
+    # No comment follows the command, because it would swallow any option that the user appends.
+    command = f"weave launch --join {invitation['token']} {'' if dial else limit}".rstrip()
+    _emit([invitation], f"{invitation['token'] if is_quiet else command}\n")
+    output = get_output()
+    if not is_quiet:
+        output.notice(
+            f"The token is valid for {_count(uses, 'host')}, for {_count(lifetime_s // size, unit)}."
+        )
+    if limit and (dial or is_quiet or output.is_json):
+        output.notice(f"The new host will accept all networks. To limit it like this one, add: {limit}")
 
 
 def _emit(invitations: list[members.InvitationData], text: str) -> None:

@@ -56,6 +56,8 @@ def invite(
 
     The mesh must be encrypted, by --encrypt or a password, and this host must be running when the other one
     joins. Keep the token secret until it is used up.
+
+    The printed command has this host's --only-networks, except with --dial.
     """
     from weave_cli.cli.members import actions
 

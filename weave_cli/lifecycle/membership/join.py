@@ -19,6 +19,7 @@ from weave_cli.base.reporter import Reporter
 from weave_cli.host.system.own_addresses import find_default_source, list_external_addresses
 from weave_cli.host.system.peer_lookup import resolve_peer
 from weave_cli.lifecycle.membership.overlay_warning import warn_without_overlay
+from weave_cli.net.only_networks import format_option
 from weave_cli.router_api.report.connections import is_needed, is_self
 from weave_cli.router_api.report.ipam import Ipam
 from weave_cli.router_api.report.reports import Report
@@ -161,7 +162,7 @@ def advise_on_open_ports(port: int) -> str:
 
 
 def make_join_command(report: Report, host: str | None) -> str | None:
-    """Return the command that joins this host, with the options that all hosts must share.
+    """Return the command that joins this host, with the options that hosts share, and its limit.
 
     host: the value of --host. Returns None if this host has no usable address.
     """
@@ -175,6 +176,8 @@ def make_join_command(report: Report, host: str | None) -> str | None:
     address_range = report["IPAM"]["Range"] if "IPAM" in report else ""
     if address_range != DEFAULT_RANGE:
         options.append(f"--ipalloc-range={address_range}")
+    if listed := report.get("OnlyNetworks"):
+        options.append(format_option(listed))
     if router["Encryption"]:
         options.append("--password-file=FILE")
     return " ".join(["weave launch", *options, address])

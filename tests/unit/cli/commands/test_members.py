@@ -23,7 +23,31 @@ def test_only_the_id_of_an_invitation_is_sent(api, capsys, text):
     assert not api.asked
 
 
+@pytest.mark.parametrize(
+    ("listed", "arguments", "line", "has_remark"),
+    [
+        ([], [], f"weave launch --join {TEXT}", False),
+        (["db", "edge"], [], f"weave launch --join {TEXT} --only-networks db,edge", False),
+        (["edge"], ["--dial", "server.test"], f"weave launch --join {TEXT}", True),
+        (["edge"], ["-q"], TEXT, True),
+        ([], ["-q"], TEXT, False),
+    ],
+    ids=["plain", "limited", "limited dial", "limited quiet", "quiet"],
+)
+def test_an_invitation_has_no_comment_and_passes_on_the_limit(
+    api, capsys, listed, arguments, line, has_remark
+):
+    api.answers["GET /report"] = (200, json.dumps({"OnlyNetworks": listed} if listed else {}))
+    api.answers["POST /invitation"] = (200, json.dumps({"id": "a" * 12, "token": TEXT, "dial": ""}))
+    assert root.run(["invite", *arguments]) == 0
+    output = capsys.readouterr()
+    assert output.out == f"{line}\n"
+    assert ("valid for one host, for one hour" in output.err) == ("-q" not in arguments)
+    assert ("add: --only-networks edge" in output.err) == has_remark
+
+
 def test_invitation_is_removed_if_the_router_ignores_dial(api, capsys):
+    api.answers["GET /report"] = (200, "{}")
     api.answers["POST /invitation"] = (200, json.dumps({"id": "a" * 12, "token": TEXT}))
     api.answers[f"DELETE /invitation/{'a' * 12}"] = (200, "null")
     assert root.run(["invite", "--dial", "server.test"]) == 1

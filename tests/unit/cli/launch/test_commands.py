@@ -260,3 +260,6 @@ def test_first_launch_on_a_terminal_shows_how_to_join(
     assert root.run(["launch", "--host=10.0.0.1", "--password=s3cret"]) == 0
     options = "--port=7000 --ipalloc-range=10.2.0.0/16 --password-file=FILE"
     assert capsys.readouterr().out == f"On other hosts: weave launch {options} 10.0.0.1\n{summary}\n"
+    report["OnlyNetworks"] = ["edge"]
+    assert root.run(["launch"]) == 0
+    assert " --only-networks edge " in capsys.readouterr().out
