@@ -58,6 +58,10 @@ _AS_OPTION: Final = {
 }
 _TLS_SWITCHES: Final = ("--no-detect-tls", "--tls", "--tlsverify")
 _TLS: Final = (*_TLS_SWITCHES, "--tlscacert", "--tlscert", "--tlskey")
+#: A launch keeps these even if it drops the other stored options, because their defaults are more open.
+PROTECTIONS: Final = frozenset(
+    {*PERMANENT, flags.HOST, "--no-discovery", "--no-default-ipalloc", *_TLS} - {flags.NO_DETECT_TLS}
+)
 #: Flag -> field of LaunchOptions, for the options that no daemon declares.
 _FIELDS: Final = {"-H": "listen", **{flag: flag[2:].replace("-", "_") for flag in (*_TLS, "--no-restart")}}
 _READERS: Final[Mapping[type, Callable[[Json], object]]] = {

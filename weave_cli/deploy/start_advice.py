@@ -1,7 +1,7 @@
 """How to start weave on this host. All hints and fixes take that from here.
 
-Without a stored router, both `weave launch` and `weave launch --resume` start an unencrypted mesh. So such a
-host is advised neither: its operator must choose between a new mesh and an existing one.
+Without a stored router, a plain `weave launch` starts an unencrypted mesh. So such a host is not advised to
+run it: its operator must choose between a new mesh and an existing one.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from weave_cli.base.errors import StoreError
 from weave_cli.base.fixes import Safe
 from weave_cli.deploy.host_config import HostConfig, read_config
 
-#: A plain `weave launch` would drop the stored options and password.
+#: A plain `weave launch` may drop stored options and peers.
 RESUME: Final = Safe.RESUME.value
 FIRST_LAUNCH: Final = (
     "To start a new mesh, run 'weave launch --encrypt'.\n"

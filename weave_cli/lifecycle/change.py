@@ -60,7 +60,7 @@ class Change:
         if "router" in goal.kept:
             request.enrolment.confirm(goal.config)
         elif "router" in created and goal.resumes:
-            notices.warn_about_losses(session, self.state.config, goal.config)
+            notices.warn_about_losses(session, self.state.config)
         with notices.watching_connections(session, self.state, goal):
             launch = LaunchSession(**vars(session), config=goal.config, enrolment=request.enrolment)
             self._execute(launch)

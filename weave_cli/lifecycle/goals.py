@@ -16,11 +16,13 @@ from weave_cli.deploy.config_values import (
     DOCKER_ARGS,
     MESH_WIDE,
     PERMANENT,
+    PROTECTIONS,
     Section,
     Values,
     collect_values,
     describe_value,
     find_effective,
+    format_values,
     list_changed,
     select_values,
 )
@@ -69,7 +71,9 @@ def apply_options(
     router = {**config.values("router"), **given}
     permanent = {flag: router[flag] for flag in PERMANENT if flag in router and flag not in options.unset}
     for section in sections:
-        values = {**(config.values(section) if keeps_stored else {}), **select_values(section, given)}
+        stored = config.values(section)
+        values = {name: value for name, value in stored.items() if keeps_stored or name in PROTECTIONS}
+        values |= select_values(section, given)
         config = config.with_values(section, {name: values[name] for name in values.keys() - options.unset})
     return _set_permanent(config, permanent)
 
@@ -99,6 +103,7 @@ def make_launch_goal(request: LaunchRequest, only: Component | None) -> Goal:
 
     is_encrypted_router_running = "router" in launched and bool(config.password)
     if is_encrypted_router_running and enrolment.is_member():
+        _check_has_protections(request)
         request.reporter.notice("This host is already a member of that mesh.", NoticeCode.NOTHING_TO_DO)
     elif "router" in wanted:
         config = _configure_router(request, keeps_stored=keeps_stored)
@@ -127,6 +132,18 @@ def make_launch_goal(request: LaunchRequest, only: Component | None) -> Goal:
         is_launch=True,
         resumes=keeps_stored and not chooses_mesh,
     )
+
+
+def _check_has_protections(request: LaunchRequest) -> None:
+    """Refuse a repeated join that adds a protection, because the running router would not get it."""
+    given = select_values("router", request.options.daemon_values)
+    stored = request.state.config.values("router")
+    added = {flag: given[flag] for flag in PROTECTIONS & given.keys() if given[flag] != stored.get(flag)}
+    if options := " ".join(format_values(added)):
+        raise AlreadyRunningError(
+            f"this host is already a member of that mesh, and runs without {options}",
+            hint=f"To change that, run: weave relaunch {options}",
+        )
 
 
 def _list_enabled(request: LaunchRequest, *, keeps_stored: bool) -> list[Component]:
@@ -160,6 +177,13 @@ def _configure_router(request: LaunchRequest, *, keeps_stored: bool) -> HostConf
         config = config.with_values("router", {**config.values("router"), "--port": kept[flags.PORT]})
     config = replace(config, peers=options.peers or (old.peers if keeps_stored else ()))
     config = request.enrolment.prepare(old, config, keeps_stored=keeps_stored, is_launch=True)
+    if options.has(flags.RESUME) and not can_resume(old) and config.password is None:
+        raise HostError(
+            f"nothing to resume: {CONFIG_FILE} has no options of an earlier launch",
+            hint=f"If you have a backup, restore that file from it.\n{FIRST_LAUNCH}\n"
+            "Or give the peers, options and password of the earlier launch, without --resume.",
+            code=Code.ROUTER_ABSENT,
+        )
     is_repeated = request.interrupted is not None and config == old
     if not is_repeated:
         _check_not_running(request.state, "router", _advise_on_running_router(options, old))

@@ -12,7 +12,13 @@ from weave_cli.base.errors import RouterError
 from weave_cli.base.plan import PlannedAction
 from weave_cli.base.reporter import Reporter
 from weave_cli.deploy import flags
-from weave_cli.deploy.config_values import collect_values, expand_values, format_values, list_changed
+from weave_cli.deploy.config_values import (
+    PROTECTIONS,
+    collect_values,
+    expand_values,
+    format_values,
+    list_changed,
+)
 from weave_cli.deploy.host_config import HostConfig
 from weave_cli.deploy.host_state import PASSWORD, HostState, Instance
 from weave_cli.deploy.state_files import find_state_directory, has_state
@@ -51,12 +57,10 @@ def _merge_daemons(actions: Sequence[PlannedAction]) -> list[PlannedAction]:
     return [action._replace(of=" and ".join(filter(None, names))) for action, names in daemons.items()]
 
 
-def warn_about_losses(session: Session, old: HostConfig, new: HostConfig) -> None:
+def warn_about_losses(session: Session, old: HostConfig) -> None:
     """Warn if a router that resumes has lost its options, or all its peers."""
     if "router" not in old.daemons:
         warning = "WARNING: no options of an earlier launch are stored, so only the given ones apply."
-        if new.password is None:
-            warning += " Traffic is NOT encrypted, and any host can join."
         session.reporter.notice(warning, NoticeCode.OPTION_DROPPED)
     elif not old.peers and not has_state(find_state_directory(session.client, session.settings)):
         session.reporter.notice(
@@ -97,13 +101,7 @@ def report_launch_options(request: LaunchRequest, goal: Goal) -> None:
     new = goal.config
     options = request.options
     reporter = request.reporter
-    if old.password is not None and new.password is None:
-        reporter.notice(
-            "WARNING: the password of the last launch was dropped. Traffic is NOT encrypted, and any host can"
-            " join.\nTo encrypt again, run 'weave relaunch' with --password-file.",
-            NoticeCode.OPTION_DROPPED,
-        )
-    elif old.password not in (None, new.password) and options.encrypt and not old.is_member:
+    if old.password not in (None, new.password) and options.encrypt and not old.is_member:
         warning = (
             "WARNING: the password of the last launch was replaced. Hosts that use it need an invitation."
         )
@@ -131,7 +129,12 @@ def report_launch_options(request: LaunchRequest, goal: Goal) -> None:
             "'weave relaunch' sets them again; 'weave launch --resume' keeps all options.",
             NoticeCode.OPTION_DROPPED,
         )
-    if kept and old.is_member and "router" in goal.run:
+    if not (old.is_member and "router" in goal.run):  # the others are defaults that have not changed
+        kept = {name: value for name, value in kept.items() if name in PROTECTIONS}
+    has_password = options.has_password or request.settings.password
+    if "router" in goal.run and new.password and not (new.is_member or has_password):
+        kept[PASSWORD] = True
+    if kept:
         reporter.notice(
             f"Options of the last launch were kept: {' '.join(format_values(kept))}\n"
             "To remove one, run 'weave relaunch --unset NAME'."

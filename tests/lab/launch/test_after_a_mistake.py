@@ -19,7 +19,7 @@ def _list_advised_launches(host: LabHost, command: str) -> list[str]:
 
 
 def _check_first_advice(host: LabHost) -> None:
-    for command in ("status", "invite", "relaunch"):
+    for command in ("status", "invite", "relaunch", "launch --resume"):
         assert _list_advised_launches(host, f"weave {command}") == [_NEW_MESH, _JOIN]
 
 
@@ -43,7 +43,7 @@ def test_the_advice_leads_to_one_encrypted_mesh(lab: Lab) -> None:
     _check_first_advice(newcomer)
     assert _JOIN in _list_advised_launches(newcomer, f"{AS_DOCKER_USER} weave invite")
 
-    assert "NOT encrypted" in newcomer.run("weave launch-router --resume 2>&1", timeout=120)
+    newcomer.run("weave launch-router", timeout=120)
     refusal = newcomer.sh(f"weave connect {token}")
     assert_refused(refusal, "'weave relaunch --join TOKEN'")
     assert token not in refusal.stderr + newcomer.run("docker logs weave 2>&1")

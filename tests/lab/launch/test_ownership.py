@@ -76,10 +76,8 @@ def test_launch_repairs_a_duplicate_network_and_reset_removes_an_unlabelled_volu
     until(lambda: count_networks() == 1, LIMIT_S, "the duplicate is removed")
 
     host.run("docker run --net=weave --name web busybox true")
-    with host.terminal("weave stop") as terminal:
-        terminal.wait_for("weave launch --resume")
-        assert terminal.wait_for_end() == 0
-    assert "--resume" not in host.run("docker rm -f web && weave stop 2>&1", timeout=LIMIT_S)
+    run(host, "weave stop")
+    run(host, "docker rm -f web && weave stop")
     assert count_networks() == 0
 
     run(host, "rm -r /var/lib/weave-config && weave reset")  # as if only the volume had been restored

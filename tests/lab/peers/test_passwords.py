@@ -35,9 +35,9 @@ def test_password_is_kept_secret_until_a_launch_replaces_it(host: LabHost) -> No
     check_password_survives_restarts(host)
     for launch, password in (
         (f"WEAVE_PASSWORD={OTHER} weave launch-router", OTHER),
-        ("weave launch-router", ""),
+        ("WEAVE_PASSWORD= weave launch-router", OTHER),
         (f"echo {PASSWORD} | weave launch-router --password-file -", PASSWORD),
-        (f"WEAVE_PASSWORD={OTHER} weave launch-router --password=", ""),
+        ("! weave launch-router --password= && weave relaunch --unset password", ""),
     ):
         host.run(f"weave stop-router && {launch}", timeout=120)
         assert (stored_password(host), is_encrypting(host)) == (password, bool(password)), launch

@@ -185,7 +185,7 @@ def test_195_630_660_680_current_proxy_options_apply_at_container_start(host: La
     host.run("weave stop-proxy && ln -sf /var/run/docker.sock /run/alternative.sock")
     match = "'^[^-]+-(?P<app>[^-]*)-[^-]+$'"
     host.run(
-        "DOCKER_HOST=unix:///run/alternative.sock weave launch-proxy"
+        "DOCKER_HOST=unix:///run/alternative.sock weave launch-proxy --no-default-ipalloc=false"
         f" --hostname-from-label=called --hostname-match {match} --hostname-replacement '$app'"
     )
     assert "224.0.0.0/4 dev ethwe" in via_proxy(host, "start -a box"), "the proxy's current options apply"

@@ -272,7 +272,7 @@ def test_daemons_opt_out_of_watchtower_unless_the_user_sets_the_label(
 def test_launch_without_password_writes_no_password_file(engine: FakeEngine, settings: Settings) -> None:
     _launch(engine, replace(settings, password="s3cret"))
     engine.containers["weave"].status = "exited"
-    _launch(engine, settings)
+    _launch(engine, settings, LaunchOptions(unset=frozenset({"--password"})))
     router = engine.containers["weave"]
     assert router.files == {}
     assert not [argument for argument in router.command if "password" in argument]

@@ -91,7 +91,7 @@ def test_a_killed_launch_can_be_repeated(machine, step, options):
 
 
 def test_another_launch_after_a_killed_one_gets_advice(machine):
-    kill_after(machine, "start router weave", machine.launch, password="secret")
+    kill_after(machine, "start router weave", machine.launch, conn_limit=7)
     with pytest.raises(AlreadyRunningError) as caught:
         machine.launch()
     assert "To start the proxy and the plugin, run 'weave relaunch'" in caught.value.hint

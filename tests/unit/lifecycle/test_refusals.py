@@ -66,12 +66,11 @@ def test_a_member_whose_secret_is_lost_does_not_start(machine, options):
 
 def test_a_plain_launch_names_what_it_drops(machine):
     machine.variables["WEAVE_DOCKER_ARGS"] = "-m 512m"
-    machine.launch(password="secret", mesh_network_name="foo", no_discovery=True)
+    machine.launch(mesh_network_name="foo", conn_limit=7)
     machine.stop()
     del machine.variables["WEAVE_DOCKER_ARGS"]
     machine.launch()
-    assert machine.running["router"][1] == b""
-    for dropped in ("NOT encrypted", "--mesh-network-name=foo", "WEAVE_DOCKER_ARGS", "--no-discovery"):
+    for dropped in ("were dropped", "--mesh-network-name=foo", "WEAVE_DOCKER_ARGS", "--conn-limit=7"):
         assert dropped in machine.notices
 
 

@@ -1,4 +1,4 @@
-"""Sequences of launch commands keep and drop the options that they did in earlier releases."""
+"""Sequences of launch commands keep and drop the ordinary options that they did in earlier releases."""
 
 from tests.unit.lifecycle.change_records import check_refused
 
@@ -24,7 +24,7 @@ def test_a_script_with_passwords(machine):
     machine.launch("proxy", rewrite_inspect=True)
     machine.stop("router")
     machine.launch()
-    assert describe(machine) == "--rewrite-inspect plugin proxy router"
+    assert describe(machine) == "--rewrite-inspect encrypted plugin proxy router"
 
 
 def test_a_script_that_repeats_encrypt(machine):

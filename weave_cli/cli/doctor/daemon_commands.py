@@ -16,7 +16,7 @@ def format_start(context: CheckContext, component: str) -> Fix:
 
 
 def format_resume(context: CheckContext) -> Fix:
-    """Without a stored router, `--resume` would start an unencrypted mesh."""
+    """Without a stored router, `--resume` is refused."""
     return paste(Safe.RESUME) if can_resume(context.config) else advise(FIRST_LAUNCH)
 
 

@@ -52,8 +52,8 @@ def launch(options: LaunchOptions, *, dry_run: bool) -> None:
     The options are stored until 'weave reset'. After 'weave stop', use 'weave launch --resume' to start with
     them again. An option that you add overrides the stored value of that option.
 
-    Without --resume, a launch may drop stored options, and then warns. The exact rules are in the manual, in
-    docs/reference/configuration.md.
+    Without --resume, a launch keeps the password and the options that protect the host, but may drop others.
+    The exact rules are in the manual, in docs/reference/configuration.md.
     """
     from weave_cli.cli.launch import actions
 

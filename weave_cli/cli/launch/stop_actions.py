@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 
-from weave_cli.base.errors import StoreError
 from weave_cli.base.interrupts import FINISHED, uninterruptible
 from weave_cli.cli.dns_default import changes as dns_default
 from weave_cli.cli.framework.output_options import get_output, print_dry_run
 from weave_cli.cli.framework.session import docker_session, exclusive_session
-from weave_cli.deploy.host_config import read_config
 from weave_cli.deploy.launch_options import Component
 from weave_cli.deploy.observation import read_stored_settings
 from weave_cli.deploy.proxy_beacon import points_to_proxy
@@ -26,18 +23,6 @@ from weave_cli.lifecycle.steps import Step, list_shown
 def stop(*, dry_run: bool, only: Component | None = None) -> None:
     with _open_session(dry_run=dry_run) as session:
         _apply(session, prepare_stop(session, only))
-        if only in (None, "router") and not dry_run and sys.stderr.isatty():
-            _advise_resume(session, "weave launch-router" if only else "weave launch")
-
-
-def _advise_resume(session: Session, launch: str) -> None:
-    """As in Weave Net, a plain launch drops the password. A member keeps its secret."""
-    with suppress(StoreError):  # the stop has already warned about a damaged file
-        config = read_config()
-        if config and config.password is not None and not config.is_member:
-            session.reporter.notice(
-                f"A plain '{launch}' would run without encryption. To keep the password: {launch} --resume"
-            )
 
 
 def reset(*, force: bool, keep_config: bool, dry_run: bool) -> None:

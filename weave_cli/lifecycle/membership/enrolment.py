@@ -42,7 +42,7 @@ from weave_cli.deploy import flags, own_containers
 from weave_cli.deploy.config_values import (
     INHERITED,
     MESH_WIDE,
-    PERMANENT,
+    PROTECTIONS,
     Values,
     are_valid,
     collect_values,
@@ -130,14 +130,14 @@ class Enrolment:
             return self._replace_lost_key(old, new, password, is_launch=is_launch)
         if old.is_member:
             return self._prepare_member(old, new, password, is_launch=is_launch)
-        if options.password == "" and old.password and keeps_stored and not (is_unset or options.encrypt):
+        if options.password == "" and old.password and not (is_unset or options.encrypt):
             raise UsageError(
                 "--password is empty, but this host has a password",
                 hint=f"Omit it to keep the password.\n{TURN_ENCRYPTION_OFF}",
                 code=Code.BAD_PASSWORD,
             )
         if password is None and not is_unset:
-            password = old.password if keeps_stored else None
+            password = old.password if keeps_stored or not options.encrypt else None
             if "router" not in old.daemons and "check" in self._read_members():
                 raise StoreError(
                     "this host was in an encrypted mesh, but its secret is not stored",
@@ -363,7 +363,7 @@ class Enrolment:
     def finish(self, config: HostConfig) -> None:
         """Update a member's network.json. This comes last, because that file makes a host a member."""
         if config.is_member and config.password is not None:
-            kept = (*INHERITED, *PERMANENT)  # a lost configuration must not open the host
+            kept = (*INHERITED, *PROTECTIONS)  # a lost configuration must not open the host
             shared = {flag: value for flag, value in config.values("router").items() if flag in kept}
             network = {"password": split_passwords(config.password)[0].hex(), "options": shared}
             if self._read_network() != network:
