@@ -96,6 +96,7 @@ class LoopbackPeer:
         )
         introduction = Introduction(
             features=self._features,
+            admits=lambda _: True,
             make_secret=None if password is None else lambda: Secret(password, os.urandom(KEY_SIZE)),
         )
         self.runner = MeshRunner(

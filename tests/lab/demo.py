@@ -16,7 +16,7 @@ from tests.lab.hosts import Lab, LabHost
 from tests.lab.shell import CommandError
 
 #: The address that the guide tells its reader to replace.
-_HOST1: Final = "192.0.2.1"
+_HOST1: Final = "192.168.1.10"
 #: Stands for the token that `weave invite` has printed.
 _TOKEN: Final = "weave1_..."
 

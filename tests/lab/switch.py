@@ -47,7 +47,7 @@ class Switch:
 
     def address6(self, number: int) -> str:
         """The underlay address that host `number` has if it is given IPv6."""
-        return f"2001:db8:{self.subnet.rpartition('.')[2]}:1::{number}"
+        return f"fd00:db8:{self.subnet.rpartition('.')[2]}:1::{number}"
 
     def set_families(self, number: int, namespace: str, families: Collection[int]) -> None:
         """Give the host addresses of these IP versions only, now and at each boot."""

@@ -44,6 +44,9 @@ class FailureCode(StrEnum):
     NOT_ADMITTED = "not-admitted"
     PEER_NOT_ADMITTED = "peer-not-admitted"
 
+    #: The peer has no password, and this host's address is neither private nor known to it.
+    UNKNOWN_ADDRESS = "unknown-address"
+
     SELF_CONNECTION = "self-connection"
     NAME_CONFLICT = "name-conflict"
     #: An address that was only a candidate belongs to another router.

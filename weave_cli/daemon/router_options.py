@@ -216,6 +216,13 @@ class RouterOptions(DaemonOptions):
         "Do not encrypt between hosts in these subnets; set it on both. Open UDP 6785 (--port + 2) too",
         **_SUBNETS,
     )
+    allow_from: tuple[Cidr, ...] = Section.HOST.option(
+        "--allow-from",
+        "CIDR,...",
+        "Without encryption, also let any machine in these subnets join (default: only private addresses,"
+        " the given peers, and the hosts that they introduce)",
+        **_SUBNETS,
+    )
     only_networks: tuple[str, ...] = only_networks_option()
     wants_shortcut: bool = Section.HOST.switch(
         "--no-shortcut",

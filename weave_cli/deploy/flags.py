@@ -32,6 +32,7 @@ class Flag(str, Generic[T]):
         return default if value is None else value
 
 
+ALLOW_FROM: Final = Flag[str]("--allow-from")
 CONTAINER_NAME: Final = Flag[str]("WEAVE_CONTAINER_NAME")
 DNS_ALLOW_RECURSION: Final = Flag[str]("--dns-allow-recursion")
 DNS_DOMAIN: Final = Flag[str]("--dns-domain")

@@ -191,6 +191,7 @@ class Router:
             await self._peers.resolve_targets(stopping)
             if stopping.is_set():
                 return
+        await self._peers.guard_ports()
         await self._datapath.start()
         if self._dns and not resumes:
             await self._dns.start()

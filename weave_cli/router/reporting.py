@@ -8,10 +8,16 @@ from __future__ import annotations
 import math
 from collections.abc import Container, Iterator
 from datetime import UTC, datetime
+from typing import Final
 
 from weave_cli import __version__
 from weave_cli.base.clock import ToUnix
-from weave_cli.base.connection_failures import DIAL_FAILURES, INCOMPATIBILITIES, PASSWORD_MISMATCHES
+from weave_cli.base.connection_failures import (
+    DIAL_FAILURES,
+    INCOMPATIBILITIES,
+    PASSWORD_MISMATCHES,
+    FailureCode,
+)
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.names import TAP_DEVICE, VXLAN_DEVICE, PeerName, format_peer_name
 from weave_cli.router.context import RouterContext
@@ -25,6 +31,8 @@ from weave_cli.router.wire.intro import MAX_PROTOCOL_VERSION
 from weave_cli.router_api.report.connections import format_failure
 from weave_cli.router_api.report.mesh import ROUND_TRIP, LocalConnection, PeerLabel, Router
 from weave_cli.router_api.report.reports import NO_VERSION_CHECK, Report
+
+_REFUSALS: Final = PASSWORD_MISMATCHES | INCOMPATIBILITIES | {FailureCode.UNKNOWN_ADDRESS}
 
 
 def make_report(
@@ -192,7 +200,7 @@ def _list_targets(
         if target.next_try is not None:
             entry["RetrySeconds"] = max(0, math.ceil(target.next_try - now))
         failure = target.failure if target.state in ("failed", "retrying") else None
-        is_refused = failure is not None and failure.code in PASSWORD_MISMATCHES | INCOMPATIBILITIES
+        is_refused = failure is not None and failure.code in _REFUSALS
         if target.address in departed and not is_refused:
             entry["HasLeft"] = True
         if target.address in connected and (target.failure is None or target.failure.code in DIAL_FAILURES):

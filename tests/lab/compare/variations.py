@@ -67,7 +67,7 @@ MASKS: Final = (
     (r"/share\.json \.content\.generation$|\[share_generation\]\.value$", r"\d+", "<count>"),
     (r"^metrics $", r"^(weave_connection_terminations_total) \d+", r"\1 <count>"),
     # Connections have a random port, and hosts join at the same time.
-    (_CONNECTIONS, r"(10\.200\.0\.\d+|\[2001:db8:[\d:]+\]):\d+( ?) *", r"\1:<port>\2"),
+    (_CONNECTIONS, r"(10\.200\.0\.\d+|\[fd00:db8:[\d:]+\]):\d+( ?) *", r"\1:<port>\2"),
     (r"\.Mtu\.LoweredFor$", r"host\d", "<host>"),
     (r"^weave doctor ", r"(MTU of \d+ instead of \d+, for )host\d", r"\1<host>"),
     # The division of the range

@@ -46,6 +46,7 @@ _VALUES = {
     "--only-networks": "edge",
     "--port": 7000,
     "--status-addr": "127.0.0.1:9101",
+    "--allow-from": "198.51.100.0/24",
     "--trusted-subnets": "192.0.2.0/24",
 }
 _OPTIONS = [

@@ -1,4 +1,4 @@
-"""Waits for the first result of `weave connect`, and warns if the peer's mesh stays separate.
+"""Waits for the first result of `weave connect`, and warns if the peer stays separate.
 
 Without the wait, a container that a script starts next could get its address before two meshes have merged,
 which would prevent the merge.
@@ -27,6 +27,10 @@ _ATTEMPT_S: Final = 2.0
 #: A refusal is final after this time. The first one may rely on outdated counts of addresses.
 _REFUSAL_S: Final = 4.0
 _MERGE_S: Final = 20.0
+_NOTICES: Final = {
+    FailureCode.SEED_MISMATCH: NoticeCode.NOT_MERGED,
+    FailureCode.UNKNOWN_ADDRESS: NoticeCode.NOT_CONNECTED,
+}
 
 
 def wait_for_result(api: RouterClient, texts: Sequence[str], output: Output) -> None:
@@ -44,7 +48,7 @@ def wait_for_result(api: RouterClient, texts: Sequence[str], output: Output) -> 
                 refusals.pop(peer, None)
                 continue
             for failure in map(find_failure, entries):
-                if failure.code is FailureCode.SEED_MISMATCH:
+                if failure.code in _NOTICES:
                     refusals[peer] = failure
             if peer in refusals:
                 limit_s = max(limit_s, _MERGE_S if refusals[peer].is_merging else _REFUSAL_S)
@@ -58,7 +62,7 @@ def wait_for_result(api: RouterClient, texts: Sequence[str], output: Output) -> 
         if advice := explain_failure(failure, peer.text, router, report.get("OnlyNetworks", ())):
             step = "Start no containers until it is" if failure.is_merging else "'weave doctor' shows the fix"
             warning = f"WARNING: {peer.text} is not connected, because {advice.meaning}.\n{step}."
-            output.notice(warning, NoticeCode.NOT_MERGED)
+            output.notice(warning, _NOTICES[failure.code])
 
 
 def _list_entries(router: Router, peer: AwaitedPeer) -> list[LocalConnection]:

@@ -38,7 +38,7 @@ from weave_cli.host.firewall.probes import (
     probe_ports,
 )
 from weave_cli.host.firewall.program_names import find_omitted_suffix
-from weave_cli.host.firewall.recorded_facts import with_router_facts
+from weave_cli.host.firewall.recorded_facts import read_peer_sources, with_router_facts
 from weave_cli.host.firewall.rules import DNS_PORT, NAT
 from weave_cli.host.firewall.saved_rules import find_save_problem
 from weave_cli.host.netlink.interfaces import find_interface_address
@@ -66,15 +66,16 @@ def find_firewall_problems(settings: Settings, report: Report) -> tuple[Finding,
 def read_firewall(context: CheckContext) -> FirewallState:
     backend = iptables.find_backend()
     listing = tuple(iptables.list_rules(backend))
+    listing6 = tuple(iptables.list_rules(iptables.for_ipv6(backend)))
     # Use the running router's settings where its report has them.
     expected = replace(
         firewall_facts(context.settings, own_rules.read_exposures()),
         isolated_exposures=_list_isolated_exposures(context),
         mesh_port=context.port,
         clear_sources=context.clear_sources,
+        peer_sources=read_peer_sources(listing, listing6),
         dns_listen_address=find_guarded_address(context.report, listing),
     )
-    listing6 = tuple(iptables.list_rules(iptables.for_ipv6(backend)))
     if not context.router_runs:
         expected = with_router_facts(expected, listing, listing6)
     port = context.port

@@ -37,7 +37,7 @@ from weave_cli.lifecycle.change import (
 )
 from weave_cli.lifecycle.checks.daemons import check_systemd, describe_daemon
 from weave_cli.lifecycle.local_host import LOCAL_HOST
-from weave_cli.lifecycle.membership.join import make_join_command, summarize, wait_until_joined
+from weave_cli.lifecycle.membership.join import advise_on_adding_hosts, summarize, wait_until_joined
 from weave_cli.lifecycle.notices import warn_about_unknown_networks
 from weave_cli.lifecycle.operations.supervisors import Services
 from weave_cli.lifecycle.operations.swarm_plugin import get_managed_id
@@ -164,8 +164,11 @@ def _show_summary(settings: Settings, daemons: Collection[str], *, invites: bool
         config = _read_config()
         if invites and config.is_member:
             get_output().show("To add a host, run: weave invite")
-        elif invites and (line := make_join_command(report, config.get("router", flags.HOST))):
-            get_output().show(f"On other hosts: {line}")
+        elif invites:
+            host = config.get("router", flags.HOST)
+            allows_subnets = bool(config.get("router", flags.ALLOW_FROM))
+            if advice := advise_on_adding_hosts(report, host, allows_subnets=allows_subnets):
+                get_output().show(advice)
         get_output().show(summarize(report, sorted(daemons, key=lambda name: (name != "router", name))))
 
 

@@ -62,6 +62,8 @@ def draw_hosts(
         yield f"{len(rest)} more: {', '.join(dict.fromkeys(host.state for host in rest))}"
     if len(healthy) > _MAX_HEALTHY_ROWS:
         yield f"{len(healthy)} {'more' if listed else 'other'} hosts: {_describe_healthy(healthy)}"
+    if refusing := next((host for host in hosts if host.refuses_address), None):
+        yield from wrap_prose(escape_line(f"To fix it: {refusing.fix}"), width)
     for note in filter(None, (*list_notes(hosts), describe_versions(report))):
         yield from _draw_remark("note:", note, width)
     for subject in verdict.unchecked:

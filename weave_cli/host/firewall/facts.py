@@ -68,3 +68,5 @@ class FirewallFacts:
     """Previous addresses of weaveDNS, which containers may still use."""
     clear_sources: tuple[Cidr, ...] | None = None
     """With a password, the subnets that may send unencrypted frames. None if there is no password."""
+    peer_sources: tuple[Cidr, ...] = ()
+    """Without a password, the only subnets that may send to the UDP ports. Empty before the first launch."""

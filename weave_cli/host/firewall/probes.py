@@ -55,6 +55,8 @@ _REMOTE_DEVICE: Final = "other"  # the simulated remote host's device
 _IPTABLES_TABLES: Final = ("raw", "mangle", "filter")
 #: Rules that cannot be copied: they need an ipset, or iptables cannot print them. Most are ban lists.
 _NOT_COPIED: Final = re.compile(rf" (--(match|add|del)-set |{UNKNOWN}$)")
+#: The router admits each new peer itself, so a probe from an unknown address must not end in that chain.
+_PEER_CHECK: Final = re.compile(r"^.* (-j|jump) WEAVE-PEERS$", re.MULTILINE)
 #: Stands for containers' outbound traffic. A firewall that restricts it usually still allows HTTPS.
 HTTPS_PORT: Final = 443
 
@@ -300,7 +302,7 @@ def _copy_rules(rules: _Rules) -> None:
         for name in rules.devices - {clean_name(name) for _, name in socket.if_nameindex()}:
             create_link(name, "bridge")
     for command, text in rules.inputs:
-        if (result := run_program(command, stdin=text + "\n")).returncode != 0:
+        if (result := run_program(command, stdin=_PEER_CHECK.sub("", text) + "\n")).returncode != 0:
             raise HostError(f"cannot copy the firewall rules: {result.stderr.strip()}")
 
 

@@ -29,6 +29,7 @@ def with_router_facts(
     for address in find(r"WEAVE-DNS-GUARD ! -d (\S+)/32 -j RETURN"):
         facts = replace(facts, dns_listen_address=address)
     facts = replace(facts, isolated_exposures=_read_isolated_exposures((*listing, *listing6)))
+    facts = replace(facts, peer_sources=read_peer_sources(listing, listing6))
     if not find(rf"WEAVE-INPUT -i ({TUNNEL_DEVICE}) .* -j ACCEPT"):  # no password
         return facts
     trusted: list[Cidr] = []
@@ -41,6 +42,17 @@ def with_router_facts(
         # VXLAN has that port, so an IPv6 subnet is trusted. `::/128` keeps the port, but admits no host.
         trusted.append(Cidr6(0, Cidr6.BITS))
     return replace(facts, clear_sources=tuple(trusted))
+
+
+def read_peer_sources(listing: Sequence[str], listing6: Sequence[str]) -> tuple[Cidr, ...]:
+    """Recover `FirewallFacts.peer_sources` from the output of `iptables -S` and `ip6tables -S`."""
+    return tuple(
+        parse_any_cidr(match[1]) if match[1] else any_source
+        for lines, any_source in ((listing, Cidr(0, 0)), (listing6, Cidr6(0, 0)))
+        if any(line.endswith(" -j WEAVE-PEERS") for line in lines)
+        for line in lines
+        if (match := re.fullmatch(r"-A WEAVE-PEERS (?:-s (\S+) )?-j RETURN", line))
+    )
 
 
 def _read_isolated_exposures(listing: Sequence[str]) -> tuple[IsolatedExposure, ...]:

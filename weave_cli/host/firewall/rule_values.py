@@ -81,10 +81,14 @@ class _Ports:
         self.trusted: list[str] = [_format_subnet(cidr) for cidr in trusted]
         self.some_untrusted: bool = self.password and all(subnet.prefix_len for subnet in trusted)
 
+        self.frame_port: list[int] = [self.vxlan_port, port]
+        self.peer_source: list[str] = [
+            _match_source(cidr) for cidr in facts.peer_sources if _is_in_family(cidr, ipv6)
+        ]
+
 
 class _Admission(NamedTuple):
     match: str
-    """The option that matches the source. iptables omits it for any source."""
     device: str
     host: Cidr
 
@@ -103,9 +107,7 @@ class _Exposures:
             exposure for exposure in facts.isolated_exposures if _is_in_family(exposure.cidr, ipv6)
         ]
         self.admitted: list[_Admission] = [
-            _Admission(
-                f"-s {_format_subnet(source)} " if source.prefix_len else "", exposure.device, exposure.host
-            )
+            _Admission(_match_source(source), exposure.device, exposure.host)
             for exposure in self.own_interface
             for source in exposure.allow_from
             if _is_in_family(source, ipv6)
@@ -123,6 +125,11 @@ class _Exposures:
 
 def _is_in_family(cidr: Cidr, ipv6: bool) -> bool:
     return isinstance(cidr, Cidr6) == ipv6
+
+
+def _match_source(subnet: Cidr) -> str:
+    """Return the option that matches the source. iptables omits it for any source."""
+    return f"-s {_format_subnet(subnet)} " if subnet.prefix_len else ""
 
 
 def _format_subnet(cidr: Cidr) -> str:

@@ -91,6 +91,12 @@ RULES: Final = """
 # RETURN rather than ACCEPT, so that the host's own rules still apply.
 -A WEAVE-INPUT -s {trusted} -p udp -m udp --dport {vxlan_port} -j RETURN  if some_untrusted
 -A WEAVE-INPUT -p udp -m udp --dport {vxlan_port} -j DROP  if some_untrusted
+-A WEAVE-INPUT -p udp -m udp --dport {frame_port} -j WEAVE-PEERS  if peer_source
+
+# Without a password, the source address is all that tells a peer's frames from a stranger's.
+:WEAVE-PEERS  if peer_source
+-A WEAVE-PEERS {peer_source}-j RETURN
+-A WEAVE-PEERS -j DROP
 
 # Linux accepts packets for the host's address on an isolated network on any interface.
 :WEAVE-TO-EXPOSED  if own_interface

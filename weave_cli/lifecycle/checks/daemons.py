@@ -193,6 +193,8 @@ def _check_router(
         reporter.notice(f"WARNING: {variable} is set, but has no effect.", NoticeCode.IGNORED)
     if options.get(flags.TRUSTED_SUBNETS) and not is_encrypted:
         reporter.notice("WARNING: --trusted-subnets has no effect without a password.", NoticeCode.IGNORED)
+    if options.get(flags.ALLOW_FROM) and is_encrypted:
+        reporter.notice("WARNING: --allow-from has no effect in an encrypted mesh.", NoticeCode.IGNORED)
     if blocked := common_ports.describe_blocked_services(settings.port):
         reporter.notice(f"WARNING: {blocked}.\n{common_ports.REMEDY}", NoticeCode.FIREWALL)
     check_dns_clients(options, reporter)

@@ -20,6 +20,7 @@ from weave_cli.host.system.own_addresses import find_default_source, list_extern
 from weave_cli.host.system.peer_lookup import resolve_peer
 from weave_cli.lifecycle.membership.overlay_warning import warn_without_overlay
 from weave_cli.net.only_networks import format_option
+from weave_cli.net.private_addresses import is_private
 from weave_cli.router_api.report.connections import is_needed, is_self
 from weave_cli.router_api.report.ipam import Ipam
 from weave_cli.router_api.report.reports import Report
@@ -161,14 +162,26 @@ def advise_on_open_ports(port: int) -> str:
     )
 
 
-def make_join_command(report: Report, host: str | None) -> str | None:
-    """Return the command that joins this host, with the options that hosts share, and its limit.
+def advise_on_adding_hosts(report: Report, host: str | None, *, allows_subnets: bool) -> str | None:
+    """Say how another host joins this one without an invitation. None if this host has no usable address.
 
-    host: the value of --host. Returns None if this host has no usable address.
+    host: the value of --host. allows_subnets: whether it has --allow-from.
     """
     address = host if host and host not in ("0.0.0.0", "::") else _choose_address()
     if address is None:
         return None
+    command = _make_join_command(report, address)
+    if report["Router"]["Encryption"] or allows_subnets or is_private(address):
+        return f"On other hosts: {command}"
+    return (
+        "Without encryption, this host refuses public addresses that it does not know.\n"
+        "To encrypt the mesh and add a host, run: weave relaunch --encrypt && weave invite\n"
+        f"Or run 'weave connect OTHER_HOST' here, and on the other host: {command}"
+    )
+
+
+def _make_join_command(report: Report, address: str) -> str:
+    """Return the command that joins this host, with the options that hosts share, and its limit."""
     router = report["Router"]
     options = []
     if router["Port"] != MESH_PORT:

@@ -27,6 +27,7 @@ from weave_cli.host.firewall.iptables import has_legacy_tables
 from weave_cli.host.netlink.ip_sockets import has_ipv6
 from weave_cli.host.network import MAX_MTU, HostNetwork, HostNetworkConfig, ensure_network, lacks_guard
 from weave_cli.host.system.sysctls import ensure_sysctls
+from weave_cli.net.addresses import Cidr
 from weave_cli.net.ipv6 import MIN_IPV6_MTU
 from weave_cli.net.networks import AUTOMATIC
 
@@ -91,6 +92,11 @@ class HostUpkeep:
         """Set the rules for the host's addresses on isolated networks, like `set_exposures`."""
         if exposures != self._config.firewall.isolated_exposures:
             await self._change_firewall(lambda facts: replace(facts, isolated_exposures=exposures))
+
+    async def set_peer_sources(self, sources: tuple[Cidr, ...]) -> None:
+        """Set the subnets from which the UDP ports accept packets, like `set_exposures`."""
+        if sources != self._config.firewall.peer_sources:
+            await self._change_firewall(lambda facts: replace(facts, peer_sources=sources))
 
     async def redirect_dns(self, address: str, former: tuple[str, ...]) -> None:
         """Block other hosts' queries to weaveDNS's `address`, and redirect those to its `former` addresses.

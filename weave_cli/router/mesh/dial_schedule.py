@@ -36,8 +36,10 @@ FIRST_INTERVAL_S: Final = 2.0
 #: Go routers wait up to six minutes, which is too long for a host that has just come back.
 MAX_INTERVAL_S: Final = 60.0
 INTERVAL_GROWTH: Final = 1.5
-#: Maximum interval from the second password failure on, since an operator is probably changing the password.
+#: Maximum interval from the second refusal on, since an operator is probably changing the password, or
+#: admitting this host.
 MAX_PASSWORD_INTERVAL_S: Final = 10.0
+_REFUSED: Final = PASSWORD_FAILURES | {FailureCode.UNKNOWN_ADDRESS}
 #: Maximum interval while two meshes merge, since each step of that needs another attempt.
 MAX_MERGE_INTERVAL_S: Final = 10.0
 #: Maximum interval while one of the two hosts must rejoin. `weave rejoin` waits a minute for a connection.
@@ -411,7 +413,7 @@ class Targets:
             backoff.shorten(MAX_URGENT_INTERVAL_S)
         target.next_try = now + backoff.delay_s / 2 + self._rng.uniform(0, backoff.delay_s)
         if target.lost_at is None or now - target.lost_at > FAST_RETRY_S:
-            is_changing = failure.code in PASSWORD_FAILURES and target.address not in self._plan.members
+            is_changing = failure.code in _REFUSED and target.address not in self._plan.members
             backoff.max_s = MAX_PASSWORD_INTERVAL_S if is_changing else MAX_INTERVAL_S
             backoff.grow()
 

@@ -34,6 +34,8 @@ class LocalConnection:
     name_since: int | None = None
     #: The remote's listening address in the other address family; empty if not reported.
     other_address: str = ""
+    #: The address from which the remote sends VXLAN packets, if it has announced one.
+    source_address: str = ""
     #: Whether it was dialled at an address that a user specified; None if not reported.
     is_user_specified: bool | None = None
     #: The remote's clock minus ours at the introduction; 0 if not reported.

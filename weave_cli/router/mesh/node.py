@@ -46,6 +46,8 @@ _log = logging.getLogger(__name__)
 
 #: Feature with the sender's `ip:port` in the address family that the connection does not use.
 OTHER_ADDRESS_FEATURE = "OtherAddress"
+#: Feature with the sender's `ip:port` that its routes choose for packets to the receiver.
+SOURCE_ADDRESS_FEATURE = "SourceAddress"
 #: `true` if the sender dialled an address that its user specified, otherwise `false`.
 _NAMED_FEATURE = "Named"
 #: The UID of the stalled connection that the sender has dialled this one to replace, otherwise `none`.
@@ -180,6 +182,7 @@ class MeshNode:
             can_merge=features.extra.get(MERGING_FEATURE) == "true",
             name_since=read_since(features.extra),
             other_address=features.extra.get(OTHER_ADDRESS_FEATURE, ""),
+            source_address=features.extra.get(SOURCE_ADDRESS_FEATURE, ""),
             is_user_specified=None if None in named else "true" in named,
             clock_skew_s=int(clock) - int(self._to_unix(now)) if re.fullmatch("[0-9]{1,12}", clock) else 0,
             introduced_at=now,

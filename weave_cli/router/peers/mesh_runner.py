@@ -212,7 +212,7 @@ class MeshRunner:
         self.transport.forget(link)
         if self.gate is not None:
             self.gate.closed(link)
-        if link.is_join:
+        if link.is_join or link.is_stranger:
             return
         if not link.has_password and link.is_expected is None:
             self._contacts.refused(link.remote_ip, failure)

@@ -122,6 +122,12 @@ class PeerContacts:
         contact = self._contacts.get(name)
         return contact.address if contact else ""
 
+    def list_addresses(self) -> set[str]:
+        """The last IP addresses of the peers that are in the mesh, or own addresses."""
+        owners = set(self.owners())
+        contacts = self._contacts.items()
+        return {contact.address for name, contact in contacts if name in owners or self.is_known(name)}
+
     def introduced(self, name: PeerName, nickname: str, ip: str) -> None:
         """Record an accepted connection with this peer."""
         self._refusals.pop(ip, None)

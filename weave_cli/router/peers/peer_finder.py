@@ -63,6 +63,10 @@ class PeerFinder:
         """The addresses of the targets whose hosts have left the mesh."""
         return {target.address for target in self._book.targets.values() if target.has_left}
 
+    def list_addresses(self) -> set[str]:
+        """The IP addresses of the remembered neighbours."""
+        return {host_of(entry.address) for entry in self._book.neighbours.values()}
+
     def forget(self, texts: Collection[str]) -> None:
         """Drop what is known about these hosts, which the user has just connected or forgotten."""
         book = self._book

@@ -28,7 +28,7 @@ from weave_cli.host.system.tcp_info import (
 )
 from weave_cli.host.system.tcp_owner import find_tcp_owner
 from weave_cli.router.wire.connection import Closed, Introduced, JoinRequested, Received, WireConnection
-from weave_cli.router.wire.intro import MIN_PROTOCOL_VERSION, Features
+from weave_cli.router.wire.intro import MIN_PROTOCOL_VERSION, REFUSAL_HEADER, Features
 
 if TYPE_CHECKING:
     from weave_cli.router.wire.session_keys import Secret
@@ -52,10 +52,12 @@ class Introduction:
 
     host: the local address to bind to; None for any. features: called with the remote IP address for each
     connection, because each has its own ID. make_secret: creates a secret for each connection; None without a
-    password. has_old_password: a previous password is also accepted.
+    password. has_old_password: a previous password is also accepted. admits: whether an IP address may
+    connect to us.
     """
 
     features: Callable[[str], Features]
+    admits: Callable[[str], bool]
     host: str | None = None
     make_secret: Callable[[], Secret] | None = None
     has_old_password: bool = False
@@ -126,6 +128,8 @@ class PeerLink(asyncio.Protocol):
         self.introduced = False
         #: Whether the client is `weave launch --join`.
         self.is_join = False
+        #: Whether the client's address is not admitted. Nothing that it sends is read.
+        self.is_stranger = False
         #: Set if the address is only a candidate: whether the router there is the one that we look for.
         self.is_expected: Callable[[Features], bool] | None = None
         #: The features that the mesh node added to our introduction.
@@ -233,8 +237,13 @@ class PeerLink(asyncio.Protocol):
         if self.outbound:
             self._runner.link_connected(self)
         else:
+            self.is_stranger = not self._introduction.admits(host)
             self._on_accepted(self)
             if self._closed:
+                return
+            if self.is_stranger:
+                transport.write(REFUSAL_HEADER)
+                self.close_soon(Failure("the address is not admitted"))
                 return
         introduction = self._introduction
         features = introduction.features(host)

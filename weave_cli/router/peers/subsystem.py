@@ -13,13 +13,14 @@ from weave_cli.base.host_port import join_host_port
 from weave_cli.base.names import PeerName
 from weave_cli.daemon.tasks import run_until
 from weave_cli.host.system.host_names import refresh_copies
-from weave_cli.host.system.own_addresses import find_default_source
+from weave_cli.host.system.own_addresses import find_default_source, find_source
 from weave_cli.net.addresses import is_in_subnets, is_ipv6
 from weave_cli.router.context import RouterContext, Subsystem
 from weave_cli.router.datapath.subsystem import DataPathSubsystem
 from weave_cli.router.mesh import whereabouts
-from weave_cli.router.mesh.node import OTHER_ADDRESS_FEATURE
+from weave_cli.router.mesh.node import OTHER_ADDRESS_FEATURE, SOURCE_ADDRESS_FEATURE
 from weave_cli.router.peers import inquiry_messages
+from weave_cli.router.peers.admission import Admission
 from weave_cli.router.peers.configured_peers import ConfiguredPeers
 from weave_cli.router.peers.inquiries import InquiryService
 from weave_cli.router.peers.listen_address import ListenAddress
@@ -45,8 +46,8 @@ class PeerListener(Protocol):
 class PeersSubsystem(Subsystem):
     """Builds, starts and stops the connections to other routers.
 
-    Starts in three steps, between which the router starts other subsystems: `check_name`,
-    `resolve_targets` and `start`.
+    Starts in steps, between which the router starts other subsystems: `check_name`, `resolve_targets`,
+    `guard_ports` and `start`.
     """
 
     def __init__(
@@ -79,6 +80,14 @@ class PeersSubsystem(Subsystem):
             refresh_resolver=refresh_copies if options.follows_host_names else None,
         )
         self.finder = PeerFinder(context, self.targets, router.is_invited)
+        #: None with a password, which admits a host at any address.
+        self._admission: Admission | None = None
+        if passwords is None:
+            self._admission = Admission(
+                context,
+                lambda: self.contacts.list_addresses() | self.finder.list_addresses(),
+                datapath.core.upkeep.set_peer_sources,
+            )
         self.runner = MeshRunner(
             node,
             datapath.core.connections,
@@ -118,6 +127,11 @@ class PeersSubsystem(Subsystem):
         """Resolve the peers given at a first launch. Raises UsageError if a name does not resolve."""
         await run_until(stopping, self.targets.start(self._context.options.peers))
 
+    async def guard_ports(self) -> None:
+        """Keep strangers from the UDP ports. Must precede the start of the data path, which opens them."""
+        if self._admission:
+            await self._admission.start()
+
     async def start(self, stopping: asyncio.Event) -> None:
         """Accept and dial peers. Requires a running data path."""
         await self.runner.transport.listen(self._datapath.core.ipv6_error)
@@ -132,6 +146,8 @@ class PeersSubsystem(Subsystem):
         self.finder.stop()
         self.monitor.stop()
         self.guard.stop()
+        if self._admission:
+            self._admission.stop()
 
     async def stop(self) -> None:
         await self.runner.transport.stop()
@@ -143,6 +159,8 @@ class PeersSubsystem(Subsystem):
             self.runner.settle()
             self.monitor.watch()
         self.contacts.settle()
+        if self._admission:
+            self._admission.settle()
 
     def peers_forgotten(self, names: frozenset[PeerName]) -> None:
         self.contacts.forgotten(names)
@@ -166,7 +184,10 @@ class PeersSubsystem(Subsystem):
         """With a password, each connection gets its own key pair."""
         options = self._context.options
         plain = Introduction(
-            features=self._make_features, host=options.host, lowest_version=options.lowest_protocol_version
+            features=self._make_features,
+            admits=lambda ip: self._admission is None or self._admission.admits(ip),
+            host=options.host,
+            lowest_version=options.lowest_protocol_version,
         )
         if passwords is None:
             return plain
@@ -196,6 +217,7 @@ class PeersSubsystem(Subsystem):
                 **context.node.features(),
                 **self.guard.features(),
                 **self._other_address_feature(remote_ip),
+                **self._source_address_feature(remote_ip),
             },
         )
 
@@ -208,3 +230,9 @@ class PeersSubsystem(Subsystem):
         options = self._context.options
         other = find_default_source(ipv6=not is_ipv6(remote_ip)) if options.host in (None, "::") else None
         return {} if other is None else {OTHER_ADDRESS_FEATURE: join_host_port(other, options.port)}
+
+    def _source_address_feature(self, remote_ip: str) -> Mapping[str, str]:
+        """For the neighbour to admit our VXLAN packets, if it has dialled another of our addresses."""
+        source = find_source(remote_ip) if self._admission else None
+        port = self._context.options.port
+        return {} if source is None else {SOURCE_ADDRESS_FEATURE: join_host_port(source, port)}

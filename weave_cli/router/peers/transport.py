@@ -30,6 +30,8 @@ _DIAL_TIMEOUT_S: Final = 10.0
 #: Limit on accepted connections with an unfinished handshake, so that clients cannot exhaust memory. Beyond
 #: it, the address with the most such connections loses one.
 _MAX_HANDSHAKES: Final = 200
+#: Scanners connect to every public host, all day.
+_STRANGER_LOG_INTERVAL_S: Final = 3600.0
 
 
 class Transport:
@@ -53,6 +55,7 @@ class Transport:
         self._next_number = 1
         self._dials = Tasks("cannot dial a peer")
         self._refusals = RateLimitedLog(log, logging.WARNING)
+        self._strangers = RateLimitedLog(log, logging.INFO, interval_s=_STRANGER_LOG_INTERVAL_S)
 
     async def listen(self, ipv6_error: str = "") -> None:
         """Accept peers. ipv6_error: why IPv6 is unavailable. Raises HostError naming the port's owner."""
@@ -103,6 +106,11 @@ class Transport:
             link.close(Failure("router is stopping"))
 
     def _admit(self, link: PeerLink) -> None:
+        if link.is_stranger:
+            self._strangers.log("", f"refused {link.remote_ip}: its address is neither private nor known")
+            if sum(other.is_stranger for other in self._links) > find_capacity(_MAX_HANDSHAKES):
+                link.close(Failure("too many refused connections"))
+            return
         # No other router runs on this host. If there is a password, it authenticates the peer instead.
         if self._introduction.make_secret is None and link.is_from_unprivileged_user():
             self.forget(link)
@@ -115,7 +123,9 @@ class Transport:
 
     def _limit_handshakes(self) -> None:
         """Drop the newest connection of the busiest address, so that one client cannot lock out others."""
-        handshakes = [link for link in self._links if not (link.introduced or link.outbound)]
+        handshakes = [
+            link for link in self._links if not (link.introduced or link.outbound or link.is_stranger)
+        ]
         if len(handshakes) <= find_capacity(_MAX_HANDSHAKES):
             return
         (busiest, count), *_ = Counter(link.remote_ip for link in handshakes).most_common(1)

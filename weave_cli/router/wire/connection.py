@@ -35,6 +35,7 @@ from weave_cli.router.wire.intro import (
     WITH_PASSWORD,
     Features,
     check_encryption,
+    check_refusal,
     has_two_passwords,
     negotiate_version,
 )
@@ -240,6 +241,8 @@ class WireConnection:
                 if piece == JOIN_HEADER and self._secret is not None and not self.initiator:
                     self._stage = _Stage.JOIN
                     return True  # within the header's deadline
+                if self.initiator:
+                    check_refusal(piece, has_password=self._secret is not None)
                 self._peer_has_two_passwords = has_two_passwords(piece)
                 self._begin(negotiate_version(piece, lowest=self._lowest_version))
             case _Stage.JOIN:

@@ -21,6 +21,8 @@ MAX_PROTOCOL_VERSION: Final = 2
 HEADER_SIZE: Final = 7
 #: Flag that a router with two passwords sets in its highest version; other routers use their own highest.
 TWO_PASSWORDS: Final = 0x80
+#: Takes the place of the header if a router without a password does not admit the client's address.
+REFUSAL_HEADER: Final = b"refused"
 
 #: Follows the header in version 2; WITH_PASSWORD is followed by the public key.
 NO_PASSWORD: Final = b"\x00"
@@ -137,6 +139,14 @@ def negotiate_version(header: bytes, *, lowest: int = MIN_PROTOCOL_VERSION) -> i
             f"no common protocol version (ours: {lowest}..{MAX_PROTOCOL_VERSION}, theirs: {low}..{high})"
         )
     return version
+
+
+def check_refusal(header: bytes, *, has_password: bool) -> None:
+    """Raise PeerRejectedError if the router that we have dialled does not admit our address."""
+    if header == REFUSAL_HEADER:
+        check_encryption(ours=has_password, theirs=False)
+        message = "refused: without encryption, it admits only private addresses and hosts that it knows"
+        raise PeerRejectedError(Failure(message, FailureCode.UNKNOWN_ADDRESS))
 
 
 def has_two_passwords(header: bytes) -> bool:

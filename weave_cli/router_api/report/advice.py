@@ -28,6 +28,7 @@ from weave_cli.net.ipv6 import MIN_IPV6_MTU
 from weave_cli.net.join_advice import RESET_COST, TAKE_BACK, advise_on_joining
 from weave_cli.router_api.report.connections import find_refusal
 from weave_cli.router_api.report.decisions import (
+    advise_on_admission,
     advise_on_clock,
     advise_on_fixed_mtu,
     advise_on_lost_host,
@@ -61,6 +62,7 @@ REFUSALS: Final = {
     FailureCode.DECRYPTION_FAILED: "it has another password",
     FailureCode.NOT_ADMITTED: "this host was revoked, or needs an invitation",
     FailureCode.PEER_NOT_ADMITTED: "it was revoked, or needs an invitation",
+    FailureCode.UNKNOWN_ADDRESS: "without encryption, it does not admit this host's public address",
     FailureCode.NAME_CONFLICT: "two hosts have the same peer name",
     FailureCode.ADDRESS_CONFLICT: "both hosts claim the same addresses",
     FailureCode.PEER_MUST_REJOIN: "its addresses were taken over",
@@ -96,6 +98,11 @@ def _explain_refusal(code: FailureCode, address: str, router: Router, listed: Se
     if code in (*PASSWORD_FAILURES, FailureCode.DECRYPTION_FAILED):
         return Advice("the hosts do not have the same password", _advise_on_password(address, router))
     match code:
+        case FailureCode.UNKNOWN_ADDRESS:
+            return Advice(
+                "without encryption, a host admits only private addresses and the hosts that it knows",
+                advise_on_admission(),
+            )
         case FailureCode.NAME_CONFLICT:
             meaning = "two hosts have the same peer name: one is a copy of the other"
             return Advice(meaning, advise_on_rejoin("On the copy"))

@@ -24,6 +24,19 @@ def advise_on_rejoin(when: str = "To go ahead") -> Fix:
     return decide(cost, "weave rejoin", when=when)
 
 
+def advise_on_encryption() -> Fix:
+    cost = "Encryption cuts off each other host until it runs 'weave relaunch --join TOKEN'"
+    return decide(cost, "weave relaunch --encrypt && weave invite", when="On a host that the others reach")
+
+
+def advise_on_admission() -> Fix:
+    """For a host that another one refuses. Behind NAT, it does not know the address that the other sees."""
+    when = "On that host, with this host's public address"
+    return advise_on_encryption() + decide(
+        "Or keep the traffic unencrypted", "weave connect ADDRESS", when=when
+    )
+
+
 def advise_on_lost_host(removal: str) -> Fix:
     """removal: the command that takes over the host's addresses."""
     cost = "Removing a host gives its addresses to others, which duplicates them if it still runs"

@@ -23,7 +23,7 @@ from weave_cli.router_api.report.advice import (
     explain_failure,
 )
 from weave_cli.router_api.report.connections import find_failure, find_slowdown
-from weave_cli.router_api.report.decisions import advise_on_lost_host
+from weave_cli.router_api.report.decisions import advise_on_admission, advise_on_lost_host
 from weave_cli.router_api.report.host_evidence import Evidence, collect_evidence
 from weave_cli.router_api.report.ipam import describe_removal
 from weave_cli.router_api.report.mesh import (
@@ -104,6 +104,8 @@ class Host:
     """Whether its frames are lost on the way to the host that relays them."""
     may_run: bool = False
     """Whether a refusal explains the host's absence, so that its addresses must not be taken over."""
+    refuses_address: bool = False
+    """Whether it does not admit this host's address. New users meet this, so status itself shows the fix."""
 
     @property
     def has_problem(self) -> bool:
@@ -186,6 +188,9 @@ def _assess_indirect(host: Host, attempt: LocalConnection | None, relay: str, ro
     if relay and attempt and (code := find_failure(attempt).code) in NO_ADDRESS_FAMILY:
         reason = f"no direct connection: this host has no IPv{4 if code is FailureCode.NO_IPV4 else 6}"
         return replace(host, reason=reason, fix=ADD_ADDRESS_FAMILY)
+    if attempt and find_failure(attempt).code is FailureCode.UNKNOWN_ADDRESS:
+        reason = f"no direct connection: {REFUSALS[FailureCode.UNKNOWN_ADDRESS]}"
+        return replace(host, reason=reason, fix=advise_on_admission(), refuses_address=True)
     fix = decide(
         "This host then keeps dialling that address", f"weave connect {quote_argument(host.address)}"
     )
@@ -254,6 +259,7 @@ def _assess_absent(host: Host, evidence: Evidence, report: Report) -> Host:
     fix = advice.fix if advice else advise("check its power and network, then run 'weave doctor' there")
     skew = advice.meaning if advice and failure.skew_s is not None else ""
     if refusal := skew or REFUSALS.get(failure.code) or evidence.refusal.message:
+        host = replace(host, refuses_address=failure.code is FailureCode.UNKNOWN_ADDRESS)
         # A refused host never counts as gone: it is running, and its containers use its addresses.
         return replace(host, state=HostState.REFUSED, reason=refusal, fix=fix, may_run=True)
     if evidence.successor:

@@ -29,6 +29,7 @@ RECORDED = {
     "mesh_address": st.sampled_from([None, "::", "0.0.0.0", "10.0.0.1", "fd00::1", "fe80::1%eth0"]),
     "dns_listen_address": st.just("") | _DNS_ADDRESSES,
     "clear_sources": st.none() | _SOURCES,
+    "peer_sources": _SOURCES,
     "isolated_exposures": _tuples(
         st.builds(IsolatedExposure, _EXPOSURE_DEVICES, _CIDRS, _SOURCES), unique_by=lambda entry: entry.host
     ),

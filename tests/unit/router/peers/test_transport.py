@@ -27,7 +27,7 @@ from weave_cli.router.wire.gob_encode import encode_stream
 from weave_cli.router.wire.intro import FEATURES, Features
 
 REMOTE = Features(name=PeerName(9), nickname="remote", uid=9, conn_id=9)
-US = Introduction(features=lambda remote_ip: REMOTE)
+US = Introduction(features=lambda remote_ip: REMOTE, admits=lambda _: True)
 HEADER = b"weave\1\2\0"
 
 

@@ -23,6 +23,7 @@ from weave_cli.host.system.tcp_owner import find_tcp_program
 from weave_cli.net.addresses import is_loopback
 from weave_cli.net.proxy_listeners import parse_listen_address
 from weave_cli.router_api.report.advice import advise_on_refused_change
+from weave_cli.router_api.report.decisions import advise_on_encryption
 from weave_cli.router_api.report.reports import RefusedProgram
 from weave_cli.router_api.sync import RouterClient
 
@@ -33,15 +34,14 @@ def check_access(context: CheckContext) -> Iterator[Finding]:
     if _is_running(context.router):
         yield _check_api(context.router.command)
     if context.report and not context.report["Router"]["Encryption"]:
+        allowed = context.config.get("router", flags.ALLOW_FROM)
+        machines = f"with a private address, or in {allowed}," if allowed else "with a private address"
         yield note(
             "access.open-mesh",
-            f"the mesh is open to any machine that can reach port {context.report['Router']['Port']}",
+            f"the mesh is open to any machine {machines}"
+            f" that can reach port {context.report['Router']['Port']}",
             why="without encryption, such a machine can join and reach the containers",
-            fix=decide(
-                "Encryption cuts off each other host until it runs 'weave relaunch --join TOKEN'",
-                "weave relaunch --encrypt && weave invite",
-                when="On one host",
-            ),
+            fix=advise_on_encryption(),
         )
     if context.report and (listed := context.report.get("OnlyNetworks")):
         yield from _check_only_networks(context, listed)
