@@ -11,7 +11,7 @@ from weave_cli.router.dns.records.table import RecordTable
 from weave_cli.router.dns.registry.filters import Subnets
 from weave_cli.router.dns.registry.previous_names import RecoveringNames
 from weave_cli.router.dns.registry.registry import NameRegistry
-from weave_cli.router.dns.registry.resolution import Client, Question, Resolution
+from weave_cli.router.dns.registry.resolution import Client, Question, Resolution, ReverseName
 
 
 @dataclass
@@ -26,8 +26,8 @@ class FakeNames:
         addresses = self.addresses.get(question.name.lower())
         return Resolution([*filter(question.wants, addresses)] if addresses else None)
 
-    def reverse(self, address: int) -> str | None:
-        return self.hostnames.get(address)
+    def reverse(self, address: int, find_client: Callable[[], Client]) -> ReverseName:
+        return ReverseName(self.hostnames.get(address))
 
 
 def make_resolver(registry: NameRegistry, records: RecordTable | None = None) -> NameResolver:

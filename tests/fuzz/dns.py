@@ -6,7 +6,7 @@ import random
 from collections.abc import Callable
 
 from tests.fuzz.seeds import recorded, with_choice
-from weave_cli.router.dns.registry.resolution import Client, Question, Resolution
+from weave_cli.router.dns.registry.resolution import Client, Question, Resolution, ReverseName
 from weave_cli.router.dns.server.queries import HEADER_LENGTH, parse_query
 from weave_cli.router.dns.server.responses import DnsResponder, PreparedResponses, server_failure
 
@@ -17,8 +17,8 @@ class _Names:
             return Resolution(None)
         return Resolution([*filter(question.wants, range(60) if question.name.lower()[0] == "m" else [1])])
 
-    def reverse(self, address: int) -> str | None:
-        return "web.weave.local." if address & 1 else None
+    def reverse(self, address: int, find_client: Callable[[], Client]) -> ReverseName:
+        return ReverseName("web.weave.local." if address & 1 else None)
 
 
 def seeds() -> list[bytes]:

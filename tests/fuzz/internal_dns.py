@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Final
 
 from weave_cli.net.addresses import parse_address, parse_cidr
-from weave_cli.router.dns.registry.resolution import Client, Question, Resolution
+from weave_cli.router.dns.registry.resolution import Client, Question, Resolution, ReverseName
 from weave_cli.router.dns.server.network_names import AuthoritativeResponder, NetworkNames
 from weave_cli.router.dns.server.responses import PreparedResponses
 from weave_cli.router.networks.internal_dns import InternalDnsHost
@@ -32,8 +32,8 @@ class _Names:
         addresses = _NAMES.get(question.name)
         return Resolution(addresses and list(filter(question.wants, addresses)))
 
-    def reverse(self, address: int) -> str | None:
-        return next((name for name, addresses in _NAMES.items() if address in addresses), None)
+    def reverse(self, address: int, find_client: Callable[[], Client]) -> ReverseName:
+        return ReverseName(next((name for name, addresses in _NAMES.items() if address in addresses), None))
 
 
 def make_host() -> InternalDnsHost:

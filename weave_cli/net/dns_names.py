@@ -10,10 +10,10 @@ T = TypeVar("T")
 
 def split_name(name: str) -> Iterator[tuple[str, str]]:
     """Each way to split a name in two at a dot, from the left. An escaped dot is part of its label."""
-    labels = name.split(".")
-    for count in range(1, len(labels)):
-        if not labels[count - 1].endswith("\\"):
-            yield ".".join(labels[:count]), ".".join(labels[count:])
+    dot = -1
+    while (dot := name.find(".", dot + 1)) >= 0:
+        if name[dot - 1 : dot] != "\\":
+            yield name[:dot], name[dot + 1 :]
 
 
 def find_wildcard(name: str, find_entries: Callable[[str], Sequence[T]]) -> Sequence[T]:

@@ -47,14 +47,18 @@ async def test_other_hosts_decide_only_names_inside_a_listed_network(mesh, monke
 
     assert await on_edge("web.edge.weave.local") == ("NOERROR", ["10.32.1.3"])
     assert await elsewhere("web.edge.weave.local") == _MISSING
+    assert (await on_edge("web.edge"), await elsewhere("web.edge")) == (("NOERROR", []), _FORWARDED)
+    assert await on_edge("3.1.32.10.in-addr.arpa", "PTR") == ("NOERROR", ["web.edge.weave.local."])
+    assert await elsewhere("3.1.32.10.in-addr.arpa", "PTR") == _FORWARDED
     for ask in (on_edge, elsewhere):
         assert await ask("app.weave.local") == ("NOERROR", ["10.32.1.2"])
         assert await ask("2.1.32.10.in-addr.arpa", "PTR") == ("NOERROR", ["app.weave.local."])
         for name in ("web", "nas", "anything", "far.edge", "false.edge", "desk.office"):
             assert await ask(f"{name}.weave.local") == _MISSING, name
-        for name in ("web", "nas", "web.edge", "updates.example.org"):
+        for name in ("web", "nas", "tasks.web", "example.edge", "desk.office", "updates.example.org"):
             assert await ask(name) == _FORWARDED, name
-        assert await ask("66.2.0.192.in-addr.arpa", "PTR") == _FORWARDED
+        for address in ("66.2.0.192", "7.2.0.192", "3.2.32.10"):
+            assert await ask(f"{address}.in-addr.arpa", "PTR") == _FORWARDED, address
 
 
 async def test_only_listed_networks_get_devices_and_their_filters_precede_any_peer(mesh, monkeypatch):

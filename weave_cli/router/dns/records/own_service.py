@@ -82,6 +82,19 @@ def find_own_service(records: RecordTable, name: str, client: ContainerRecord) -
     )
 
 
+def select_own(
+    records: RecordTable, name: str, client: ContainerRecord, members: list[Member]
+) -> list[Member]:
+    """Select among the matches of NAME.NETWORK. It may mean another project if ours has no NAME there."""
+    if all(member.stored.record.project == client.project for member in members):
+        return members
+    networks = {member.endpoint.network_id for member in members}
+    endpoints = tuple(endpoint for endpoint in client.endpoints if endpoint.network_id in networks)
+    # Without its service name, the client is no neighbour on networks of other drivers.
+    own = find_own_service(records, name, client._replace(service="", endpoints=endpoints))
+    return list(filter(own.admits_member, members)) if own else members
+
+
 class HiddenContainer(NamedTuple):
     """A container that a client does not get for a name, because its own service had that name."""
 

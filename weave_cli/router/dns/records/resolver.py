@@ -5,21 +5,21 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Final, NamedTuple, TypeVar
 
-from weave_cli.base.names import EXTERN_OWNER, PeerName
+from weave_cli.base.names import EXTERN_OWNER, MESH_NETWORK, PeerName
 from weave_cli.net.dns_names import find_wildcard, split_name
 from weave_cli.net.roles import Role
-from weave_cli.router.dns.records.own_service import OwnService, find_own_service, is_service_name
+from weave_cli.router.dns.records.own_service import OwnService, find_own_service, is_service_name, select_own
+from weave_cli.router.dns.records.reserved_names import TASKS_PREFIX, list_reservations
 from weave_cli.router.dns.records.services import NameUse
 from weave_cli.router.dns.records.table import Member, RecordTable, fold_relative
 from weave_cli.router.dns.registry.entries import NameEntry
 from weave_cli.router.dns.registry.previous_names import RecoveringNames
 from weave_cli.router.dns.registry.registry import NameRegistry
-from weave_cli.router.dns.registry.resolution import Client, Question, Resolution
+from weave_cli.router.dns.registry.resolution import Client, Question, Resolution, ReverseName
 from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord, Health
 
 T = TypeVar("T")
 
-_TASKS_PREFIX: Final = "tasks."
 _SHORT_ID_LENGTH: Final = 12
 
 
@@ -41,6 +41,13 @@ class _ClientNetworks(NamedTuple):
     def is_on(self, network_id: str) -> bool:
         return any(endpoint.network_id == network_id for endpoint in self.endpoints)
 
+    def may_be_on(self, network_id: str, name: str) -> bool:
+        """Whether the client is on a network under this name (any, if empty), or its record is missing."""
+        return not self.is_registered or any(
+            endpoint.network_id == network_id and name in ("", fold_relative(endpoint.network_name))
+            for endpoint in self.endpoints
+        )
+
     def can_reach(self, target: EndpointRecord) -> bool:
         """Whether the client may be able to reach an endpoint.
 
@@ -51,7 +58,7 @@ class _ClientNetworks(NamedTuple):
         return not target.is_isolated and not all(endpoint.is_isolated for endpoint in self.endpoints)
 
 
-class _LazyClient:
+class LazyClient:
     """Identifies the client on first use. A response that did not need it is cached for all clients."""
 
     def __init__(self, find_client: Callable[[], Client], records: RecordTable) -> None:
@@ -107,7 +114,28 @@ class NameResolver:
         self._is_recovered = self._names.is_complete()
         return -1 - self._names.generation - self._records.generation
 
-    def reverse(self, address: int) -> str | None:
+    def reverse(self, address: int, find_client: Callable[[], Client]) -> ReverseName:
+        """Answer as Docker does for a client on the address's created network, and otherwise as Weave Net."""
+        owners = self._records.find_address(address)
+        members = [member for member in owners if member.endpoint.network_name not in ("", MESH_NETWORK)]
+        if not members:
+            return ReverseName(self._reverse_explicit(address))
+        client = LazyClient(find_client, self._records)
+        name = self._reverse_scoped(address, members, client) or self._reverse_explicit(address)
+        return ReverseName(name, client.get().client, client.get().is_pending)
+
+    def _reverse_scoped(self, address: int, members: Sequence[Member], client: LazyClient) -> str | None:
+        """NAME.NETWORK, or ID.NETWORK if the former does not lead the client back to only this container."""
+        networks = {endpoint.network_id: endpoint.network_name for endpoint in client.get().endpoints}
+        for stored, endpoint in (member for member in members if member.endpoint.network_id in networks):
+            for label in (stored.record.name, stored.record.id[:_SHORT_ID_LENGTH]):
+                name = f"{label}.{networks[endpoint.network_id]}."
+                named = self._find_members(fold_relative(name), client, allows_host=False)
+                if {member.stored.record.id for member in named} == {stored.record.id}:
+                    return name
+        return None
+
+    def _reverse_explicit(self, address: int) -> str | None:
         """The name of an address; ID.NETWORK in the domain if other containers share its explicit name."""
         name = self._names.reverse(address)
         entries = self._names.find(name) if name else ()
@@ -120,7 +148,7 @@ class NameResolver:
 
     def resolve(self, question: Question, find_client: Callable[[], Client]) -> Resolution:
         """Resolve a question from explicit names, then network-scoped names, then wildcards."""
-        client = _LazyClient(find_client, self._records)
+        client = LazyClient(find_client, self._records)
         name = fold_relative(question.name)
         if question.is_in_domain:
             name = name.removesuffix(self._suffix)
@@ -139,8 +167,10 @@ class NameResolver:
             return client.conclude(_list_addresses(members, question))
         if not own and (members := self._find_named_with_domain(question, client)):
             return client.conclude(_list_addresses(members, question))
+        if not question.is_in_domain:
+            return self._resolve_missing(name, question, client)
         missing = client.conclude(None)
-        if question.is_short or not question.is_in_domain or missing.is_pending or own:
+        if question.is_short or missing.is_pending or own:
             return missing
         if wildcard := self._find_wildcard(question.name):
             wildcard = [e for e in wildcard if not any(map(client.is_blocked, self._find_endpoints(e)))]
@@ -148,6 +178,15 @@ class NameResolver:
         if self._records.has_network(name) or self._registry.has_descendants(question.name):
             return missing._replace(has_descendants=True)
         return missing
+
+    def _resolve_missing(self, name: str, question: Question, client: LazyClient) -> Resolution:
+        """Decide whether a name outside the domain, for which the client gets no address, is forwarded."""
+        records = self._records
+        if not (question.skips_aliases and (records.find_name(name) or records.services.has_name(name))):
+            for network_id, network in list_reservations(records, name):
+                if client.get().may_be_on(network_id, network):
+                    return client.conclude(None)._replace(is_reserved=True)
+        return client.conclude(None)
 
     # Compose services
 
@@ -157,7 +196,7 @@ class NameResolver:
         # For the host, a short name that only a stopped service has may still mean a machine on the LAN.
         return not question.is_short or bool(self._records.find_name(name) or self._names.find(question.name))
 
-    def _find_own_service(self, name: str, client: _LazyClient) -> OwnService | None:
+    def _find_own_service(self, name: str, client: LazyClient) -> OwnService | None:
         record = client.get().record
         if record is None or any(self._follow_links(name, client)):
             return None
@@ -198,7 +237,7 @@ class NameResolver:
     def _is_spoke(self, entry: NameEntry) -> bool:
         return any(endpoint.role is Role.SPOKE for endpoint in self._find_endpoints(entry))
 
-    def _is_visible(self, entry: NameEntry, name: str, question: Question, client: _LazyClient) -> bool:
+    def _is_visible(self, entry: NameEntry, name: str, question: Question, client: LazyClient) -> bool:
         """Whether an explicit name's entry should be returned to this client.
 
         False for another project's `db`: the client cannot reach it, and has or had a `db` of its own.
@@ -220,7 +259,7 @@ class NameResolver:
         return any(map(networks.can_reach, targets)) or not any(map(networks.is_on, owners))
 
     def _choose_entries(
-        self, entries: Sequence[NameEntry], question: Question, client: _LazyClient
+        self, entries: Sequence[NameEntry], question: Question, client: LazyClient
     ) -> list[int]:
         if len(entries) > 1:
             is_shared = sum(question.wants(entry.address) for entry in entries) > 1
@@ -235,7 +274,7 @@ class NameResolver:
     # Network-scoped names
 
     def _find_scoped(
-        self, name: str, question: Question, client: _LazyClient, own: OwnService | None
+        self, name: str, question: Question, client: LazyClient, own: OwnService | None
     ) -> Sequence[Member]:
         """The containers whose addresses the client gets for a name without the domain."""
         if question.skips_aliases and (self._records.find_name(name) or self._records.find_link(name)):
@@ -247,15 +286,17 @@ class NameResolver:
             members = self._find_by_id(name)
         if members:
             return _prefer(self._select_live(members), lambda member: member.stored.record.health.is_serving)
-        if not name.startswith(_TASKS_PREFIX):
+        if not name.startswith(TASKS_PREFIX):
             return ()
-        name = name.removeprefix(_TASKS_PREFIX)
+        name = name.removeprefix(TASKS_PREFIX)
         # A service's name has no dot. The alias example.com must not hide tasks.example.com.
         replicas = {member.stored.record.id for member in self._records.find_name(name.partition(".")[0])}
         members = self._find_members(name, client, allows_host=question.is_in_domain)
+        if members and (own := self._find_own_service(name, client)):
+            members = list(filter(own.admits_member, members))
         return self._select_live([member for member in members if member.stored.record.id in replicas])
 
-    def _find_named_with_domain(self, question: Question, client: _LazyClient) -> Sequence[Member]:
+    def _find_named_with_domain(self, question: Question, client: LazyClient) -> Sequence[Member]:
         """Containers such as `--name bar.weave.local`, whose explicit name has the domain twice."""
         name = fold_relative(question.name)
         if not question.is_in_domain or not self._names.find(f"{name}{self._suffix}."):
@@ -272,7 +313,7 @@ class NameResolver:
             return []
         return [m for m in self._records.find_name(name[:_SHORT_ID_LENGTH]) if _format_id_name(m) == name]
 
-    def _find_members(self, name: str, client: _LazyClient, *, allows_host: bool) -> list[Member]:
+    def _find_members(self, name: str, client: LazyClient, *, allows_host: bool) -> list[Member]:
         """The containers that have this name, or NAME.NETWORK, on a network where the client reaches them."""
         if members := [m for m in self._follow_links(name, client) if not client.is_blocked(m.endpoint)]:
             return members
@@ -286,10 +327,14 @@ class NameResolver:
                 is_host = allows_host and not networks.client.is_container
                 endpoints = [member.endpoint for member in named] if is_host else networks.endpoints
                 ids = {e.network_id for e in endpoints if fold_relative(e.network_name) == network}
-                members += [member for member in named if member.endpoint.network_id in ids]
+                found = [member for member in named if member.endpoint.network_id in ids]
+                record = networks.record
+                members += select_own(self._records, short_name, record, found) if record else found
         return [member for member in members if not client.is_blocked(member.endpoint)]
 
-    def _follow_links(self, name: str, client: _LazyClient) -> Iterator[Member]:
+    def _follow_links(self, name: str, client: LazyClient) -> Iterator[Member]:
+        if not self._records.has_links():
+            return
         for alias, network in ((name, ""), *split_name(name)):
             for _, endpoint in self._records.find_link(alias):
                 is_named = network in ("", fold_relative(endpoint.network_name))

@@ -48,7 +48,7 @@ class Removal(NamedTuple):
 
 
 class ServiceTable:
-    """One thread changes the table; any thread may read `removed` and call `has_name` and `find`.
+    """One thread changes the table; any thread may read `removed` and call `has_name` and the `find` methods.
 
     Names are in lower case.
     """
@@ -66,6 +66,10 @@ class ServiceTable:
 
     def has_name(self, name: str) -> bool:
         return name in self._by_name
+
+    def find_networks(self, name: str) -> set[str]:
+        """The IDs of the networks on which any project has a service with this name."""
+        return {network for service in self._by_name.get(name, ()) for network in service.networks}
 
     def find(self, name: str, client: ContainerRecord) -> list[ComposeService]:
         """The services of the client's project that have this name and share a network with it.

@@ -1,6 +1,6 @@
 """The container records of all hosts, indexed for lookups. No I/O.
 
-One thread changes the table; any thread may use the `find` methods, `has_network` and the counters. Index
+One thread changes the table; any thread may use the `find` and `has` methods, and the counters. Index
 values are tuples that are replaced whole, so readers need no lock.
 """
 
@@ -139,6 +139,9 @@ class RecordTable:
     def find_link(self, alias: str) -> tuple[Member, ...]:
         """The containers that have a link with this alias."""
         return self._by_link.members.get(alias, ())
+
+    def has_links(self) -> bool:
+        return bool(self._by_link.members)
 
     def has_network(self, name: str) -> bool:
         return name in self._networks

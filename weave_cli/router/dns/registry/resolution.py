@@ -61,3 +61,13 @@ class Resolution(NamedTuple):
     """The client's networks are not known yet, so the name may exist after all."""
     has_descendants: bool = False
     """The name has no addresses itself, but names below it do, so it must not get NXDOMAIN (RFC 8020)."""
+    is_reserved: bool = False
+    """The name has no addresses now, but is one of the client's networks, so it must not be forwarded."""
+
+
+class ReverseName(NamedTuple):
+    """The absolute name of an address, if it has one. The other fields are those of a Resolution."""
+
+    name: str | None
+    client: Client | None = None
+    is_pending: bool = False

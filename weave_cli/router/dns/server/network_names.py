@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from itertools import repeat
 
 from weave_cli.net.addresses import Cidr
-from weave_cli.router.dns.registry.resolution import Client, Question, Resolution
+from weave_cli.router.dns.registry.resolution import Client, Question, Resolution, ReverseName
 from weave_cli.router.dns.server.responses import (
     DnsResponder,
     NameSource,
@@ -27,13 +27,13 @@ class NetworkNames:
         # Every container has an IPv4 address, so those decide whether the name exists here.
         resolution = self._names.resolve(question._replace(ipv6=False), find_client)
         if not any(map(self._contains, resolution.addresses or ())):
-            return Resolution(None, has_descendants=resolution.has_descendants)
+            return resolution._replace(addresses=None)
         if question.ipv6 is not False:
             resolution = self._names.resolve(question, find_client)
         return Resolution(list(filter(self._contains, resolution.addresses or ())))
 
-    def reverse(self, address: int) -> str | None:
-        return self._names.reverse(address) if self._contains(address) else None
+    def reverse(self, address: int, find_client: Callable[[], Client]) -> ReverseName:
+        return self._names.reverse(address, find_client) if self._contains(address) else ReverseName(None)
 
     def _contains(self, address: int) -> bool:
         return any(address in subnet.network for subnet in self._subnets)

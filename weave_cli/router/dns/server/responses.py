@@ -17,7 +17,7 @@ from typing import Final, Protocol
 
 from weave_cli.base.errors import UsageError
 from weave_cli.net.addresses import is_address6, parse_address
-from weave_cli.router.dns.registry.resolution import Client, Question, Resolution
+from weave_cli.router.dns.registry.resolution import Client, Question, Resolution, ReverseName
 from weave_cli.router.dns.server.queries import (
     AA,
     CD,
@@ -88,8 +88,8 @@ class NameSource(Protocol):
     def resolve(self, question: Question, find_client: Callable[[], Client]) -> Resolution:
         """The addresses of a name, ignoring case. Calls `find_client` only if they depend on the client."""
 
-    def reverse(self, address: int) -> str | None:
-        """A hostname of the address, if it has one."""
+    def reverse(self, address: int, find_client: Callable[[], Client]) -> ReverseName:
+        """The name of an address. Calls `find_client` only if it depends on the client."""
 
 
 class Unanswered(Enum):
@@ -171,10 +171,10 @@ class DnsResponder:
             if _is_below(name, self._domain):
                 return self._local(flags, query, over_udp, find_client)
             if _is_below(name, _REVERSE):
-                return self._reverse(flags, query, _read_reverse(query.labels))
+                return self._reverse(flags, query, _read_reverse(query.labels), find_client)
             address = _read_reverse6(name) if _is_below(name, _REVERSE6) else None
-            if address and self._names.reverse(address):
-                return self._reverse(flags, query, address)
+            if address:
+                return self._reverse(flags, query, address, find_client)
         if len(name) == 1 and query.question_count == 1:
             if query.record_type not in ZONE_TYPES:
                 return self._short(flags, query, over_udp, find_client)
@@ -182,9 +182,14 @@ class DnsResponder:
             return Unanswered.ASK_UPSTREAM
         # An alias may be any name, but it exists only for the clients on its network.
         resolution = self._resolve(query, find_client, is_in_domain=len(name) == 1)
-        if resolution.addresses is None:
-            return Unanswered.WAIT if resolution.is_pending else Unanswered.ASK_UPSTREAM
-        return self._answer(flags, query, over_udp, resolution, zone=_QUESTION_NAME)
+        if resolution.addresses is not None:
+            return self._answer(flags, query, over_udp, resolution, zone=_QUESTION_NAME)
+        if resolution.is_pending or (resolution.is_reserved and not self._is_complete()):
+            return Unanswered.WAIT
+        if not resolution.is_reserved:
+            return Unanswered.ASK_UPSTREAM
+        # AA keeps Docker 20.10 from asking the fallback server.
+        return _fixed(self._negative(flags | AA, _NXDOMAIN, query, _QUESTION_NAME), resolution.client)
 
     def _local(
         self, flags: int, query: Query, over_udp: bool, find_client: Callable[[], Client]
@@ -268,7 +273,9 @@ class DnsResponder:
         question = Question(name, _IS_IPV6.get(query.record_type), is_in_domain, is_short, skips_aliases)
         return self._names.resolve(question, find_client)
 
-    def _reverse(self, flags: int, query: Query, address: int | None) -> PreparedResponses | Unanswered:
+    def _reverse(
+        self, flags: int, query: Query, address: int | None, find_client: Callable[[], Client]
+    ) -> PreparedResponses | Unanswered:
         """Answer a reverse lookup. `address` is None if the name does not encode a valid one."""
         if query.question_count != 1:
             return _fixed(_body(flags | RA, _NXDOMAIN, query))
@@ -279,16 +286,18 @@ class DnsResponder:
             if is_prefix and query.record_type not in ZONE_TYPES:
                 return _fixed(self._negative(flags, _NOERROR, query, _QUESTION_NAME))
             return Unanswered.ASK_UPSTREAM  # a delegation may use any labels (RFC 2317)
-        hostname = self._names.reverse(address)
+        hostname, client, is_pending = self._names.reverse(address, find_client)
+        if is_pending:
+            return Unanswered.WAIT
         data = encode_name(hostname) if hostname is not None else None
         if data is None:
             is_private = not ip_address(address).is_global
             return Unanswered.WAIT if is_private and not self._is_complete() else Unanswered.ASK_UPSTREAM
         if query.record_type != TYPE_PTR:
             # NXDOMAIN would be cached for the container's PTR record too.
-            return _fixed(self._negative(flags | AA, _NOERROR, query, _QUESTION_NAME))
+            return _fixed(self._negative(flags | AA, _NOERROR, query, _QUESTION_NAME), client)
         record = _QUESTION_NAME + _RECORD_HEAD.pack(TYPE_PTR, CLASS_IN, self._ttl, len(data)) + data
-        return _fixed(_body(flags | AA | RA, _NOERROR, query, [record]))
+        return _fixed(_body(flags | AA | RA, _NOERROR, query, [record]), client)
 
 
 def _read_reverse(labels: Sequence[bytes]) -> int | None:

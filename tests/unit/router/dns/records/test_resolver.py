@@ -205,7 +205,7 @@ def test_wildcard_matches_names_that_do_not_exist(names: Names, name: str, answe
     )
     names.put(make_record("web", "10.32.0.1", "alias.apps"))
     assert names.ask(SHOP, name) == answer
-    assert names.resolver.reverse(1) is None
+    assert names.ask(SHOP, "1.0.0.0.in-addr.arpa", "PTR") == "ASK_UPSTREAM"
 
 
 def test_clients_outside_weave_get_short_names_from_the_lan(names: Names) -> None:
@@ -236,13 +236,13 @@ def test_reverse_name_of_a_replica_leads_back_to_it(names: Names) -> None:
         names.put(record, "shop-api-1", origin=origin)
 
     add_replica("1", OTHER)
-    assert names.ask(SHOP, "1.0.32.10.in-addr.arpa", "PTR") == "shop-api-1.weave.local."
+    assert names.ask(BLOG, "1.0.32.10.in-addr.arpa", "PTR") == "shop-api-1.weave.local."
     add_replica("2", THIRD)
-    name = names.ask(SHOP, "1.0.32.10.in-addr.arpa", "PTR")
+    name = names.ask(BLOG, "1.0.32.10.in-addr.arpa", "PTR")
     assert name == "111111111111.shop.weave.local."
     assert {names.ask(client, name) for client in (SHOP, BLOG, UNKNOWN_CLIENT)} == {"10.32.0.1"}
     names.table.remove(OTHER, "1" * 64)  # like a Go router's container
-    assert names.ask(SHOP, "1.0.32.10.in-addr.arpa", "PTR") == "shop-api-1.weave.local."
+    assert names.ask(BLOG, "1.0.32.10.in-addr.arpa", "PTR") == "shop-api-1.weave.local."
 
 
 def test_name_exists_while_there_are_names_below_it(names: Names) -> None:
