@@ -237,7 +237,7 @@ def test_exposed_subnet_is_routed_in_both_directions(host: Host, backend: str) -
     """Between a container that routes through the host and an outside machine, under Docker's DROP policy."""
     add_docker_rules(host, backend, ("DOCKER-FORWARD", "DOCKER-USER"))
     host.run("sysctl -qw net.ipv4.ip_forward=1")
-    exposure = Exposure(parse_cidr("10.32.0.1/16"))
+    exposure = Exposure(parse_cidr("10.32.0.1/16"), allow_from=(parse_cidr(f"{host.gateway}/32"),))
     config = replace(CONFIG, firewall=FirewallFacts(exposures=(exposure,)))
     call_in(host.namespace, lambda: ensure_network(config))
     container = host.container()

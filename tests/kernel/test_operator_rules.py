@@ -18,7 +18,7 @@ from weave_cli.net.addresses import parse_any_cidr
 SOURCES = tuple(map(parse_any_cidr, ("192.168.1.7/32", "::/0")))
 FACTS = FirewallFacts(
     dns_listen_address="172.17.0.1",
-    exposures=(Exposure(parse_any_cidr("10.32.0.1/16")),),
+    exposures=(Exposure(parse_any_cidr("10.32.0.1/16"), allow_from=(parse_any_cidr("10.205.0.0/16"),)),),
     isolated_exposures=(
         IsolatedExposure("weaveex-000001", parse_any_cidr("10.48.8.2/24"), SOURCES),
         IsolatedExposure("weaveex-000001", parse_any_cidr("fd00::2/64"), SOURCES),

@@ -11,6 +11,7 @@ from weave_cli.base.names import BRIDGE, VXLAN_DEVICE
 from weave_cli.base.plan import PlannedAction, removal, removals
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
+from weave_cli.deploy.boot_guard import list_boot_guard_files, remove_boot_guard
 from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.engine.client import Docker
 from weave_cli.engine.docker_network import DockerNetwork
@@ -115,6 +116,7 @@ def tear_down(client: Docker, reporter: Reporter) -> None:
     _remove_exposures(client)
     network.tear_down(keeps_bridge=has_foreign_bridge(client))
     run_directory.remove_files()
+    remove_boot_guard()
     _warn_on_failure(firewalld.release_bridges, reporter, NoticeCode.FIREWALL)
     _warn_on_failure(network_managers.remove_files, reporter, NoticeCode.NOTE)
 
@@ -128,6 +130,7 @@ def list_bridge_removals(client: Docker) -> Iterator[PlannedAction]:
     yield from removals("file", firewalld.list_files)
     yield from removals("file", network_managers.list_files)
     yield from removals("file", run_directory.list_files)
+    yield from removals("file", list_boot_guard_files)
 
 
 def firewall_facts(settings: Settings, exposures: tuple[Exposure, ...] = ()) -> FirewallFacts:

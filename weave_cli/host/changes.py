@@ -44,7 +44,9 @@ from weave_cli.net.networks import AUTOMATIC
 _DEVICES: Final = Path("/sys/class/net")
 _TABLES: Final = Path("/proc/thread-self/net")
 _ATTRIBUTES: Final = ("flags", "mtu", "address")
+_RTNLGRP_IPV4_ROUTE: Final = 7
 _RTNLGRP_IPV4_RULE: Final = 8
+_RTNLGRP_IPV6_ROUTE: Final = 11
 _NFGENMSG_SIZE: Final = 4
 #: Chain names in the kernel's messages, where a zero byte precedes and follows each name. Docker has
 #: per-network rules in one of the last four, depending on its version and `firewall-backend`.
@@ -67,6 +69,11 @@ def open_firewall_events() -> AbstractContextManager[socket.socket]:
 def open_routing_events() -> AbstractContextManager[socket.socket]:
     """Open a socket that receives a message for each change to a routing rule. Raises OSError."""
     return open_events(_RTNLGRP_IPV4_RULE)
+
+
+def open_route_events(*, ipv6: bool) -> AbstractContextManager[socket.socket]:
+    """Open a socket that receives a message for each change to a route of one family. Raises OSError."""
+    return open_events(_RTNLGRP_IPV6_ROUTE if ipv6 else _RTNLGRP_IPV4_ROUTE)
 
 
 async def receive_event(events: socket.socket) -> bytes:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from weave_cli.base.errors import UsageError
-from weave_cli.net.addresses import Cidr
+from weave_cli.net.addresses import Cidr, parse_any_cidr
 from weave_cli.net.container_isolation import KEY_PREFIX
 from weave_cli.net.ipv6 import parse_subnet6
 from weave_cli.net.network_definition import Definition, read_subnet
@@ -15,6 +15,9 @@ from weave_cli.net.only_networks import Use, describe_refusal
 
 #: The subnets whose packets other hosts may send into a network: none if empty, and any frame if None.
 Admitted = tuple[Cidr, ...] | None
+
+#: Weave chooses subnets from these ranges, which are not routed on the internet.
+_USUAL_RANGES: Final = (parse_any_cidr("10.0.0.0/8"), parse_any_cidr("fd00::/8"))
 
 
 class ListedNetwork(NamedTuple):
@@ -63,6 +66,11 @@ class NetworkLimit:
             return None
         return next((network.subnets for network in self.networks if network.key == key), ())
 
+    def may_block(self, subnet: Cidr) -> bool:
+        """Whether a network may keep this subnet from the default route. Other hosts choose the subnets."""
+        first, last = subnet.network.start, subnet.network.end - 1
+        return not self.names or any(first in own.network and last in own.network for own in _USUAL_RANGES)
+
     def refuse(self, use: Use) -> None:
         """Raise UsageError on a host with the option."""
         if self.names:
@@ -74,9 +82,14 @@ def list_keys(names: Iterable[str]) -> set[str]:
     return {f"{prefix}{name}" for name in names for prefix in ("name:", KEY_PREFIX)}
 
 
-def _describe(name: str, definition: Definition) -> ListedNetwork:
+def list_subnets(definition: Definition) -> tuple[Cidr, ...]:
+    """Return a network's IPv4 subnet, and its IPv6 subnet if it has one."""
     subnets = [read_subnet(definition.subnet)]
     with suppress(UsageError):  # no IPv6
         subnets.append(parse_subnet6(definition.subnet6))
+    return tuple(subnets)
+
+
+def _describe(name: str, definition: Definition) -> ListedNetwork:
     prefix = KEY_PREFIX if definition.isolates_containers else "name:"
-    return ListedNetwork(name, f"{prefix}{name}", tuple(subnets))
+    return ListedNetwork(name, f"{prefix}{name}", list_subnets(definition))

@@ -242,9 +242,9 @@ def put_failing_tasks(daemon: str, errors: Iterable[tuple[str, str]]) -> Call[No
     return Call(method="PUT", path=path, form=tuple(errors), read=responses.check)
 
 
-def expose(cidr: Cidr, *, masquerades: bool) -> Call[None]:
+def expose(cidr: Cidr, *, masquerades: bool, allow_from: Iterable[Cidr] = ()) -> Call[None]:
     """Give the host a persistent address on the network; with `masquerades`, also add NAT rules."""
-    form = _flags(skipNAT=not masquerades)
+    form = (*_flags(skipNAT=not masquerades), *(("allow-from", str(source)) for source in allow_from))
     return Call(method="POST", path=make_path("expose", *_parts(cidr)), form=form, read=responses.check)
 
 

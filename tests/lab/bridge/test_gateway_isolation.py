@@ -30,11 +30,22 @@ def launch_beside_guests(host, *, filters_bridges):
     start(host, "other")
 
 
+def wait_for_bindings(host, *containers):
+    """The router has bound their ports to the addresses from Docker, and they still reach the host."""
+    endpoints = inspect_gateway(host)["Containers"].values()
+    aliases = {f"alias weave-gateway: {row['MacAddress']} {row['IPv4Address']}" for row in endpoints}
+    assert len(aliases) == len(containers)
+    until(lambda: all(alias in host.run("ip link") for alias in aliases), 30, "the ports are bound")
+    for container in containers:
+        wait_for_ping(host, container, "$HOST1")
+
+
 @pytest.mark.acts("add rules for `docker_gwbridge`")
 @pytest.mark.guarantees("IP packets to another container on `docker_gwbridge`")
 def test_weave_isolates_the_containers_of_a_host_that_filters_no_bridge(spare_host):
     host = spare_host
     launch_beside_guests(host, filters_bridges=False)
+    wait_for_bindings(host, "web", "other")
     host.run("docker stop weave")
     assert guests_connect(host)
     assert list_open_paths(host, "web", "other") == []
@@ -69,6 +80,7 @@ def test_docker_isolates_the_containers_of_a_host_that_filters_all_bridges(spare
     host = spare_host
     launch_beside_guests(host, filters_bridges=True)
     assert read_icc(host) == "false"
+    wait_for_bindings(host, "web", "other")
 
     # The bridge stays Docker's when nothing else filters any more, as after an upgrade of Docker or weave.
     host.stop_engine()

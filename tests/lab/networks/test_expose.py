@@ -63,11 +63,17 @@ def test_the_host_reaches_only_the_subnets_that_it_is_exposed_to(launched_pair: 
     assert not ping(host2, "blue", "10.2.1.1", timeout=1), "subnets stay apart"
     assert not ping(host2, "far", "10.2.2.1", timeout=1)
 
-    # Outbound traffic is masqueraded by the host; inbound traffic needs a route through it.
+    # Outbound traffic is masqueraded by the host; inbound traffic needs a route, and admission.
     host1.run("nsenter -t $(docker inspect -f '{{.State.Pid}}' red) -n ip route add default via 10.2.1.101")
     wait_for_ping(host1, "red", host2.ip)
     host2.run(f"ip route add 10.2.1.1/32 via {host1.ip}")
+    assert not reaches(host2, "10.2.1.1")
+    host1.run(f"weave expose 10.2.1.101/24 --allow-from {host2.ip}/32")
     wait_until_reachable(host2, "10.2.1.1")
+    assert f"open to {host2.ip}/32" in host1.run("weave status")
+    assert_refused(host1.sh("weave expose 10.2.1.101/24 --allow-from ::/0"), "launched without --ipv6")
+    assert "No longer admitted to network weave" in host1.run("weave expose 10.2.1.101/24 2>&1")
+    assert not reaches(host2, "10.2.1.1")
     host2.run("ip route del 10.2.1.1/32")
 
     assert host1.run("weave hide 10.2.1.101/24 10.9.9.9/24") == "10.2.1.101 10.9.9.9"

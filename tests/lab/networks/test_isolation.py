@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from pathlib import Path
 from typing import Final
 
 import pytest
@@ -19,14 +18,13 @@ from tests.lab.isolation_probes import (
 )
 from tests.lab.operations import ps_addresses, start
 
-_SECURITY_DOC: Final = Path(__file__).parents[3] / "docs" / "security.md"
 _WITH_IPV6: Final = "--sysctl net.ipv6.conf.all.disable_ipv6=0"
 
 
 @pytest.mark.guarantees(
     "reaches the containers of that network only",
-    "other machines reach the automatic network if they send packets for it",
-    "local containers from the *automatic* network of an exposed host",
+    "The automatic network has the same default",
+    "never those on `docker0` and `docker_gwbridge`",
     "they do not enter the host by the bridge port",
     "containers and exposed hosts ignore them",
 )
@@ -73,7 +71,7 @@ def test_containers_stay_in_their_networks(lab: Lab, spare_pair: tuple[LabHost, 
 
 
 def check_exposed_host(host: LabHost, outsider: LabHost) -> None:
-    """Other machines reach the automatic network until the documented rules block them. Containers do not."""
+    """Other machines reach the automatic network only if they are admitted. Containers do not."""
 
     def reaches(source: LabHost, target: str, limit_s: int) -> bool:
         return source.sh(f"ping -c1 -w{limit_s} {target}").status == 0
@@ -82,10 +80,9 @@ def check_exposed_host(host: LabHost, outsider: LabHost) -> None:
     addresses = [cidr.partition("/")[0] for cidr in ps_addresses(host, "plugin")]
     for address, gateway in zip(addresses, ("$HOST2", "$HOST2_IPV6"), strict=True):
         outsider.run(f"ip route add {address} via {gateway}")
-        assert reaches(outsider, address, 20)
+        assert reaches(host, address, 20) and not reaches(outsider, address, 2)
+    host.run("weave expose --allow-from 0.0.0.0/0,::/0")
+    assert all(reaches(outsider, address, 20) for address in addresses)
     start(host, "local", "")
     assert not ping(host, "local", addresses[0])
-    for command in re.findall(r"^ip6?tables .* -o weave -j DROP$", _SECURITY_DOC.read_text(), re.MULTILINE):
-        host.run(command)
-    for address in addresses:
-        assert reaches(host, address, 20) and not reaches(outsider, address, 2)
+    host.run("weave expose")

@@ -23,7 +23,7 @@ _network_option = click.option(
     "--allow-from",
     multiple=True,
     metavar="CIDR",
-    help="With --network: route these machines into it; repeatable, and replaces the earlier list",
+    help="Route these machines into the network; repeatable, and replaces the earlier list",
 )
 @click.option(
     "--dns/--no-dns",
@@ -49,15 +49,14 @@ def expose(
     """Let this host reach the containers of a network.
 
     Gives the host an address on the network, and prints it. Addresses and names persist across reboots until
-    'weave hide'. Repeat the command to add more names.
+    'weave hide'. Repeat the command to add more names. Other machines get in only if you list them with
+    --allow-from.
 
-    With --network, the host reaches that network's containers as NAME.NETWORK.weave.local. Other
-    machines get in only if you list them with --allow-from.
+    With --network, the host reaches that network's containers as NAME.NETWORK.weave.local.
 
     Without --network, the host gets an address on the network 'weave', and ADDRESS is the same as for 'weave
     attach'. The host then acts as a router for the subnet of each address that it got. Containers in that
-    subnet reach the outside through the host. Any machine that routes the subnet to this host reaches those
-    containers.
+    subnet reach the outside through the host.
     """
     from weave_cli.cli.commands import expose_actions
 

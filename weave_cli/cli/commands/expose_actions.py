@@ -22,10 +22,16 @@ from weave_cli.base.settings import Settings
 from weave_cli.cli.commands.dns_actions import warn_if_not_added
 from weave_cli.cli.commands.dry_run import plan_hide
 from weave_cli.cli.commands.expose_dns import explain_names, updating_resolved
-from weave_cli.cli.commands.expose_network import expose_network, hide_network, plan_hide_network
+from weave_cli.cli.commands.expose_network import (
+    explain_admission,
+    expose_network,
+    hide_network,
+    plan_hide_network,
+)
 from weave_cli.cli.framework.options import split_addresses_only
 from weave_cli.cli.framework.output_options import emit_addresses, print_dry_run
 from weave_cli.cli.framework.session import root_session
+from weave_cli.deploy.boot_guard import update_boot_guard
 from weave_cli.deploy.router_call import call_router, explain_unreachable, is_router_down
 from weave_cli.deploy.stored_limit import refuse_if_limited
 from weave_cli.host.devices.bridge import announce_exposed, ensure_exposed, read_exposed, remove_exposed
@@ -34,6 +40,7 @@ from weave_cli.host.firewall.own_rules import ensure_rules_without_router, read_
 from weave_cli.net.addresses import AddressSpec, Cidr, FromSubnet, list_unused
 from weave_cli.net.only_networks import Use
 from weave_cli.router_api.exposures import list_exposures, parse_sources, set_automatic_dns
+from weave_cli.router_api.report.exposures import ExposureStatus
 from weave_cli.router_api.sync import RouterClient, RouterUnreachableError
 
 
@@ -48,11 +55,6 @@ def expose(
 ) -> None:
     specs = _parse_addresses(arguments, network)
     sources = parse_sources(allow_from)
-    if network is None and sources:
-        raise UsageError(
-            "--allow-from needs --network",
-            hint="On the automatic network, an exposed host routes for all machines that send packets to it.",
-        )
     if network is not None and without_masquerade:
         raise UsageError(
             "--without-masquerade cannot be used with --network",
@@ -64,12 +66,19 @@ def expose(
             cidrs = expose_network(
                 settings, network, progress, allow_from=sources, wants_dns=dns is not False, fqdn=fqdn
             )
+            _update_boot_guard(settings, progress)
         else:
-            if dns is not None:  # fail before any change if the router is stopped or too old
+            if dns is not None or sources:  # fail before any change if the router is stopped or too old
                 call_router(lambda api: api.send(list_exposures()), settings)
-            cidrs = add_addresses(settings, specs, progress, fqdn=fqdn, masquerades=not without_masquerade)
+            before = _find_automatic(settings)
+            cidrs = add_addresses(
+                settings, specs, progress, fqdn=fqdn, masquerades=not without_masquerade, allow_from=sources
+            )
             if dns is not None:
                 _set_dns(settings, progress, wants_dns=dns)
+            _update_boot_guard(settings, progress)
+            if after := _find_automatic(settings):
+                explain_admission(settings, before, after, progress)
     if fqdn is not None:
         warn_if_not_added(fqdn)
     emit_addresses(cidrs)
@@ -87,7 +96,20 @@ def hide(*, arguments: tuple[str, ...], network: str | None, dry_run: bool) -> N
             cidrs = hide_network(settings, network, progress)
         else:
             cidrs = remove_addresses(settings, specs, progress)
+        _update_boot_guard(settings, progress)
     emit_addresses(cidrs)
+
+
+def _update_boot_guard(settings: Settings, reporter: Reporter) -> None:
+    with uninterruptible(FINISHED), lock.host_lock(reporter):
+        update_boot_guard(RouterClient(settings.http_address), reporter)
+
+
+def _find_automatic(settings: Settings) -> ExposureStatus | None:
+    with suppress(RouterError):  # fixed addresses need no router
+        rows = RouterClient(settings.http_address).send(list_exposures())
+        return next((row for row in rows if not row["Network"]), None)
+    return None
 
 
 def _parse_addresses(arguments: Sequence[str], network: str | None) -> tuple[AddressSpec, ...]:
@@ -113,6 +135,7 @@ def add_addresses(
     *,
     fqdn: str | None,
     masquerades: bool,
+    allow_from: Sequence[Cidr] = (),
 ) -> tuple[Cidr, ...]:
     """Give the host the addresses, and return them in the order of the specs."""
     api = RouterClient(settings.http_address)
@@ -137,7 +160,7 @@ def add_addresses(
                 address_claims.check_still_owned(api, EXPOSE_OWNER, specs, cidrs, settings)
             for spec, cidr in zip(specs, cidrs, strict=True):
                 try:
-                    api.expose(cidr, masquerades=masquerades)
+                    api.expose(cidr, masquerades=masquerades, allow_from=allow_from)
                 except RouterUnreachableError as error:
                     if isinstance(spec, FromSubnet) or not is_router_down(settings):
                         raise explain_unreachable(error, settings) from error
@@ -182,8 +205,10 @@ def _release_unused(
 
 def _expose_without_router(bridge: HostBridge, cidr: Cidr, reporter: Reporter, *, masquerades: bool) -> None:
     bridge.add(cidr, reporter)
-    others = [exposure for exposure in bridge.list_exposures() if exposure.cidr != cidr]
-    bridge.set_rules((*others, Exposure(cidr, masquerades)))
+    others = {exposure.cidr: exposure for exposure in bridge.list_exposures()}
+    # The admitted machines stay, because the router would restore them.
+    exposure = others.pop(cidr, Exposure(cidr))._replace(masquerades=masquerades)
+    bridge.set_rules((*others.values(), exposure))
 
 
 def _hide_without_router(bridge: HostBridge, cidr: Cidr) -> None:

@@ -19,7 +19,7 @@ from weave_cli.deploy.router_call import call_router
 from weave_cli.host.system.sysctls import list_disabled_forwarding
 from weave_cli.net.addresses import Cidr, parse_cidr
 from weave_cli.router_api import exposures
-from weave_cli.router_api.report.exposures import ExposureStatus
+from weave_cli.router_api.report.exposures import ExposureStatus, name_network
 from weave_cli.router_api.sync import RouterClient
 
 
@@ -41,25 +41,29 @@ def expose_network(
             after = api.send(
                 exposures.expose_network(name, allow_from=allow_from, wants_dns=wants_dns, fqdn=fqdn)
             )
-    sources = list(map(str, allow_from))
-    if before and (dropped := [source for source in before["AllowFrom"] if source not in sources]):
-        reporter.notice(
-            f"No longer admitted to network {name}: {' '.join(dropped)}. To undo this, add --allow-from."
-        )
-    for sysctl in list_disabled_forwarding(sources):
-        reporter.notice(
-            f"WARNING: this host does not route for other machines: {sysctl} is 0. See 'weave doctor'."
-        )
     if exposure := _find(after, name):
-        _warn_about_routing(settings, exposure, reporter)
+        explain_admission(settings, before, exposure, reporter)
     if wants_dns:
         explain_names(after, name, reporter)
     return _list_ipv4(exposure)
 
 
-def _warn_about_routing(settings: Settings, exposure: ExposureStatus, reporter: Reporter) -> None:
+def explain_admission(
+    settings: Settings, before: ExposureStatus | None, exposure: ExposureStatus, reporter: Reporter
+) -> None:
+    """Say which machines are no longer admitted to a network, and what keeps the others from reaching it."""
+    sources = exposure["AllowFrom"]
+    if before and (dropped := [source for source in before["AllowFrom"] if source not in sources]):
+        reporter.notice(
+            f"No longer admitted to network {name_network(exposure)}: {' '.join(dropped)}."
+            " To undo this, add --allow-from."
+        )
+    for sysctl in list_disabled_forwarding(sources):
+        reporter.notice(
+            f"WARNING: this host does not route for other machines: {sysctl} is 0. See 'weave doctor'."
+        )
     findings = list(check_exposed_routes(exposure))
-    if exposure["AllowFrom"]:
+    if sources:
         reporter.progress("asking other hosts for their addresses")
         router = RouterClient(settings.http_address).read_report()["Router"]
         findings += check_admitted_hosts(exposure, router, read_peers(settings))

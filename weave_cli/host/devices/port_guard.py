@@ -22,6 +22,7 @@ from typing import Final
 
 from weave_cli.base.names import DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE
 from weave_cli.host.devices.bindings import parse_alias
+from weave_cli.host.devices.gateway_filters import bind_port, release_port
 from weave_cli.host.devices.port_filter import add_filter
 from weave_cli.host.netlink.endpoint_requests import PortOption, set_port
 from weave_cli.host.netlink.links import Link, kernel_errors, list_links
@@ -54,6 +55,15 @@ def guard_port(port: Link) -> None:
     guard_foreign_port(port)
 
 
+def guard_gateway_port(port: Link) -> None:
+    """Bind a port of docker_gwbridge to its container's addresses, unless it already is. Raises HostError."""
+    try:
+        bind_port(port)
+    except OSError as error:
+        if error.errno != errno.ENODEV:
+            _warn_once(error.strerror)
+
+
 def guard_foreign_port(port: Link) -> None:
     """For a port of another bridge, only keep link-local frames out of its IP stack. Raises HostError."""
     if not is_guarded(port):
@@ -67,6 +77,8 @@ def release_docker_ports() -> None:
     for port in links:
         if port.master in bridges and port.kind == "veth" and is_guarded(port):
             set_flags(port, {PortOption.GROUP_FWD_MASK: 0, ISOLATED: 0})
+            with kernel_errors(f"remove the tc filters of {port.name}", {errno.ENODEV: None}):
+                release_port(port)
 
 
 def is_guarded(port: Link) -> bool:
@@ -90,6 +102,7 @@ def set_flags(port: Link, options: Mapping[PortOption, int]) -> None:
 def _warn_once(reason: str | None) -> None:
     log.warning(
         "cannot add a tc filter to bridge ports (%s): containers on Docker networks of weave accept router"
-        " advertisements. Load the kernel modules sch_ingress and cls_bpf, then restart the containers.",
+        " advertisements, and can use each other's addresses on docker_gwbridge."
+        " Load the kernel modules sch_ingress and cls_bpf, then restart the containers.",
         reason,
     )

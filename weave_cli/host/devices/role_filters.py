@@ -64,7 +64,7 @@ from weave_cli.net.roles import SPOKE_MAC_PREFIX, Role, read_role
 _PRIORITY: Final = PRIORITY - 1
 #: Both roles have a filter here.
 TO_CONTAINER: Final = Slot(EGRESS, _PRIORITY)
-_FROM_CONTAINER: Final = Slot(INGRESS, _PRIORITY)
+FROM_CONTAINER: Final = Slot(INGRESS, _PRIORITY)
 
 _IS_FROM_SPOKE: Final = SOURCE_MAC.has_prefix(SPOKE_MAC_PREFIX << 40, 8)
 
@@ -96,7 +96,7 @@ def describe_role_filters(mac: str, addresses: Sequence[int]) -> Filters:
     )
     if read_role(mac) is Role.HUB:
         return {TO_CONTAINER: make_filter_to_hub(identity)}
-    return {TO_CONTAINER: make_filter_to_spoke(identity), _FROM_CONTAINER: make_filter_from_spoke(identity)}
+    return {TO_CONTAINER: make_filter_to_spoke(identity), FROM_CONTAINER: make_filter_from_spoke(identity)}
 
 
 def attach_role_filters(port: str, mac: str, addresses: Sequence[int]) -> None:
@@ -142,16 +142,20 @@ def make_filter_from_spoke(spoke: Identity) -> Rules:
 def _make_ipv6_rules(spoke: Identity) -> Rules:
     if not spoke.addresses6:
         return (DROP,)
-    addresses = (*spoke.addresses6, _derive_link_local(spoke.mac))
+    addresses = (*spoke.addresses6, derive_link_local(spoke.mac))
+    return (require(IPV6_SOURCE.equals(*addresses)), *make_discovery_rules(spoke.mac, addresses))
+
+
+def make_discovery_rules(mac: int, addresses: Sequence[int]) -> Rules:
+    """Drop IPv6 packets that could redirect traffic, or announce any other MAC or IPv6 address."""
     names_no_other_mac = any_of(
         IPV6_PAYLOAD_LENGTH.equals(NEIGHBOUR_MESSAGE.size),
         all_of(
             IPV6_PAYLOAD_LENGTH.equals(NEIGHBOUR_MESSAGE.size + NEIGHBOUR_OPTION.size),
-            NEIGHBOUR_OPTION_MAC.equals(spoke.mac),
+            NEIGHBOUR_OPTION_MAC.equals(mac),
         ),
     )
     return (
-        require(IPV6_SOURCE.equals(*addresses)),
         _NO_MLD_QUERIES,
         when(none_of(IPV6_HOP_LIMIT.equals(DISCOVERY_HOP_LIMIT)), PASS),
         when(IPV6_NEXT_HEADER.equals(IPPROTO_TCP, IPPROTO_UDP), PASS),
@@ -168,7 +172,7 @@ def _make_ipv6_rules(spoke: Identity) -> Rules:
     )
 
 
-def _derive_link_local(mac: int) -> int:
+def derive_link_local(mac: int) -> int:
     """Return the address that Linux gives an interface with this MAC address (RFC 4291, appendix A)."""
     vendor, device = divmod(mac, 1 << 24)
     return LINK_LOCAL.address | (vendor ^ 0x020000) << 40 | 0xFFFE << 24 | device

@@ -15,6 +15,7 @@ from weave_cli.host.devices.bindings import parse_alias
 from weave_cli.host.devices.container_links import is_index_present
 from weave_cli.host.devices.exposure_link import EXPOSED_BRIDGE_FILTERS, FROM_HOST, TO_HOST, ExposureLink
 from weave_cli.host.devices.frame_rules import Rules
+from weave_cli.host.devices.gateway_filters import describe_gateway_filters
 from weave_cli.host.devices.port_filter import describe_port_filter
 from weave_cli.host.devices.role_filters import TO_CONTAINER, describe_role_filters
 from weave_cli.host.devices.tc_bpf import CLSACT, INGRESS, Filters, Slot, has_filter, read_filter_qdiscs
@@ -31,6 +32,7 @@ class Purpose(Enum):
     ONLY_NETWORKS = "--only-networks"
     ISOLATE_CONTAINERS = "--isolate-containers"
     EXPOSURE = "weave expose"
+    GATEWAY = "addresses on docker_gwbridge"
     #: Unlike the other filters, these are optional: weave also runs on kernels without `tc` filters.
     LINK_LOCAL = "link-local frames"
 
@@ -98,6 +100,8 @@ def list_wanted_filters(links: Sequence[Link], inputs: FilterInputs) -> Iterator
     for port in links:
         if port.master in isolating and port.name.startswith(host_link("")):
             yield from _list_for_role(port)
+        elif filters := describe_gateway_filters(port.alias):
+            yield DeviceFilters(port, Purpose.GATEWAY, filters)
 
 
 def _list_for_uplinks(

@@ -43,6 +43,12 @@ class WantedPorts:
     def is_in_our_bridge(self, port: Link) -> bool:
         return port.master in self._networks
 
+    def is_gateway_port(self, port: Link) -> bool:
+        """Whether it connects a container on one of our networks to docker_gwbridge."""
+        bridge = self._links.get(port.master or 0)
+        is_in_bridge = bridge is not None and bridge.name == DOCKER_GATEWAY_BRIDGE
+        return is_in_bridge and port.kind == "veth" and port.namespace in self._namespaces
+
     def find_wrong_flags(self, port: Link) -> dict[PortOption, int]:
         """Return the wanted values of the flags that differ. Skips flags that the kernel does not have."""
         wanted = self._describe_flags(port)
@@ -90,7 +96,7 @@ class WantedPorts:
         if bridge is None or port.kind != "veth":
             return {}
         # Other ports are not isolated: containers reach a swarm's published ports through one of them.
-        if bridge.name == DOCKER_GATEWAY_BRIDGE and port.namespace in self._namespaces:
+        if self.is_gateway_port(port):
             return {**guarded, ISOLATED: 1}
         is_neighbour = bridge.name in DOCKER_BRIDGES or port.name.startswith(BRIDGE_VETH_PEER_PREFIX)
         return guarded if is_neighbour else {}

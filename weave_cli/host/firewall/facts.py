@@ -6,21 +6,27 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from weave_cli.base.names import DOCKER_BRIDGE, HTTP_ADDRESS, MESH_PORT
-from weave_cli.net.addresses import Cidr
+from weave_cli.net.addresses import Cidr, Cidr6
 
 
 class Exposure(NamedTuple):
     """An address of the host itself on the network (`weave expose`).
 
     `masquerades` means that traffic between its subnet and others appears to come from this host.
+    `allow_from` has the subnets, of both families, whose machines may reach the subnet through this host.
     """
 
     cidr: Cidr
     masquerades: bool = True
+    allow_from: tuple[Cidr, ...] = ()
 
     @property
     def subnet(self) -> Cidr:
         return self.cidr.subnet
+
+    @property
+    def host(self) -> Cidr:
+        return type(self.cidr)(self.cidr.address, self.cidr.BITS)
 
 
 class IsolatedExposure(NamedTuple):
@@ -46,6 +52,10 @@ class FirewallFacts:
     control_address: str = HTTP_ADDRESS
     exposures: tuple[Exposure, ...] = ()
     isolated_exposures: tuple[IsolatedExposure, ...] = ()
+    network_subnets: tuple[Cidr, ...] = ()
+    """The subnets of the networks from `weave network create`."""
+    routed: tuple[Cidr, ...] = ()
+    """The destinations of the operator's routes that overlap with `list_overlay_subnets`."""
     has_attached_bridge: bool = False
     """Whether `weave attach-bridge` has connected another one. Traffic into ours is then not translated."""
     has_br_netfilter: bool = True
@@ -70,3 +80,8 @@ class FirewallFacts:
     """With a password, the subnets that may send unencrypted frames. None if there is no password."""
     peer_sources: tuple[Cidr, ...] = ()
     """Without a password, the only subnets that may send to the UDP ports. Empty before the first launch."""
+
+    def list_overlay_subnets(self, *, ipv6: bool) -> list[Cidr]:
+        """Return the subnets whose packets must not leave by the default route."""
+        subnets = (*self.network_subnets, *(exposure.subnet for exposure in self.exposures))
+        return [subnet for subnet in subnets if isinstance(subnet, Cidr6) == ipv6]

@@ -35,10 +35,13 @@ from weave_cli.host.firewall.recorded_facts import (
     has_gateway_guard,
     is_masqueraded,
     masquerades_dnat,
+    read_admitted,
+    read_network_subnets,
     with_router_facts,
 )
 from weave_cli.host.firewall.rules import FILTER, MANGLE, NAT
 from weave_cli.host.netlink.links import find_link, list_addresses
+from weave_cli.host.netlink.route_conflicts import list_routed
 from weave_cli.host.netlink.routes import has_next_hop_on
 from weave_cli.host.system.own_addresses import list_ipv6_addresses
 from weave_cli.net.addresses import Cidr6
@@ -64,7 +67,7 @@ def ensure_rules_without_router(facts: FirewallFacts) -> None:
     facts = with_router_facts(facts, list_rules(backend), listing6 := list_rules(for_ipv6(backend)))
     ensure_rules(facts)
     if "-N WEAVE-INPUT" in listing6:
-        ensure_rules(_with_ipv6_exposures(facts), ipv6=True)
+        ensure_rules(_with_ipv6_exposures(facts, listing6), ipv6=True)
 
 
 def plan_chains(facts: FirewallFacts) -> tuple[Chain, ...]:
@@ -74,10 +77,11 @@ def plan_chains(facts: FirewallFacts) -> tuple[Chain, ...]:
 
 def find_repairs(facts: FirewallFacts, backend: str, *, ipv6: bool = False) -> list[str]:
     """Return what `ensure_rules` would change, as input for `iptables-restore`."""
-    facts = replace(_with_ipv6_exposures(facts), mesh_address=read_mesh_address(backend))
-    facts = _with_host_state(facts, backend, ipv6=ipv6)
     program = for_ipv6(backend) if ipv6 else backend
     listings = {table: list_rules(program, table) for table in REQUIRED_TABLES}
+    facts = replace(facts, network_subnets=read_network_subnets(listings[FILTER]))
+    facts = replace(_with_ipv6_exposures(facts, listings[FILTER]), mesh_address=read_mesh_address(backend))
+    facts = _with_host_state(facts, backend, ipv6=ipv6)
     # These rules follow a sysctl, which a stopped router or one of an earlier release does not watch.
     facts = replace(
         facts,
@@ -89,12 +93,16 @@ def find_repairs(facts: FirewallFacts, backend: str, *, ipv6: bool = False) -> l
 
 
 def read_exposures() -> tuple[Exposure, ...]:
-    """Return the host's addresses on the bridge `weave`, and whether each is masqueraded."""
+    """Return the host's addresses on the bridge `weave`, with the settings that their IPv4 rules show."""
     bridge = find_link(BRIDGE)
     if bridge is None or not (cidrs := list_addresses(bridge)):
         return ()
-    rules = list_rules(find_backend(), NAT)
-    return tuple(Exposure(cidr, is_masqueraded(cidr.subnet, rules)) for cidr in cidrs)
+    backend = find_backend()
+    nat, listing = list_rules(backend, NAT), list_rules(backend)
+    return tuple(
+        Exposure(cidr, is_masqueraded(cidr.subnet, nat), read_admitted(cidr.subnet, listing))
+        for cidr in cidrs
+    )
 
 
 def read_mesh_address(backend: str) -> str | None:
@@ -114,6 +122,8 @@ def apply_rules(backend: str, facts: FirewallFacts) -> bool:
         return delete_unreadable_jumps(backend, table, listing, lines)
 
     needed = [table for table in REQUIRED_TABLES if any(in_table(chains, table))]
+    # The filter table comes first, because its rules replace WEAVE-BOOT.
+    needed.sort(key=lambda table: table != FILTER)
     has_changed = restore(
         backend, [line for table in needed for line in plan(list_table(backend, table), table)]
     )
@@ -157,6 +167,7 @@ def _with_host_state(facts: FirewallFacts, backend: str, *, ipv6: bool) -> Firew
     return replace(
         facts,
         has_attached_bridge=any(name.startswith(BRIDGE_VETH_PREFIX) for name in interfaces),
+        routed=tuple(list_routed(facts.list_overlay_subnets(ipv6=ipv6))),
         docker_bridges=docker_bridges,
         foreign_bridges=tuple(sorted(set(look_alikes) - set(docker_bridges))),
         has_br_netfilter=has_br_netfilter(),
@@ -168,13 +179,13 @@ def _with_host_state(facts: FirewallFacts, backend: str, *, ipv6: bool) -> Firew
     )
 
 
-def _with_ipv6_exposures(facts: FirewallFacts) -> FirewallFacts:
+def _with_ipv6_exposures(facts: FirewallFacts, listing6: Sequence[str]) -> FirewallFacts:
     """Add the IPv6 addresses that the router gave the bridge. Commands know only the IPv4 exposures."""
     present = [
         entry.cidr for entry in list_ipv6_addresses() if entry.device == BRIDGE and not entry.is_link_local
     ]
     derived = (
-        exposure._replace(cidr=cidr)
+        exposure._replace(cidr=cidr, allow_from=read_admitted(cidr.subnet, listing6))
         for exposure in facts.exposures
         for cidr in list_derived_addresses(present, [exposure.cidr])
     )

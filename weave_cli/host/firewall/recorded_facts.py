@@ -30,6 +30,7 @@ def with_router_facts(
         facts = replace(facts, dns_listen_address=address)
     facts = replace(facts, isolated_exposures=_read_isolated_exposures((*listing, *listing6)))
     facts = replace(facts, peer_sources=read_peer_sources(listing, listing6))
+    facts = replace(facts, network_subnets=read_network_subnets((*listing, *listing6)))
     if not find(rf"WEAVE-INPUT -i ({TUNNEL_DEVICE}) .* -j ACCEPT"):  # no password
         return facts
     trusted: list[Cidr] = []
@@ -65,6 +66,19 @@ def _read_isolated_exposures(listing: Sequence[str]) -> tuple[IsolatedExposure, 
         allow_from = tuple(parse_any_cidr(source) if source else type(cidr)(0, 0) for source in sources)
         exposures.append(IsolatedExposure(device, cidr, allow_from))
     return tuple(exposures)
+
+
+def read_network_subnets(listing: Sequence[str]) -> tuple[Cidr, ...]:
+    """Recover `network_subnets` from the output of `iptables -S`."""
+    found = re.findall(r'(?m)^-A WEAVE-STRAY -d (\S+) .*"weave: network"', "\n".join(listing))
+    return tuple(map(parse_any_cidr, found))
+
+
+def read_admitted(subnet: Cidr, listing: Sequence[str]) -> tuple[Cidr, ...]:
+    """Recover the sources that an exposed subnet of the automatic network admits, in its own family."""
+    pattern = rf"(?m)^-A WEAVE-ADMITTED (?:-s (\S+) )?-d {re.escape(str(subnet))} -j RETURN"
+    sources = re.findall(pattern, "\n".join(listing))
+    return tuple(parse_any_cidr(source) if source else type(subnet)(0, 0) for source in sources)
 
 
 def has_gateway_guard(listing: Sequence[str]) -> bool:

@@ -22,7 +22,12 @@ def list_values(facts: FirewallFacts, *, ipv6: bool) -> dict[str, object]:
         facts = replace(
             facts, control_address="", dns_listen_address="", dns_address="", former_dns_addresses=()
         )
-    return dict(**vars(_Bridges(facts, ipv6)), **vars(_Ports(facts, ipv6)), **vars(_Exposures(facts, ipv6)))
+    return dict(
+        **vars(_Bridges(facts, ipv6)),
+        **vars(_Ports(facts, ipv6)),
+        **vars(_Exposures(facts, ipv6)),
+        **vars(_Strays(facts, ipv6)),
+    )
 
 
 class _Bridges:
@@ -83,7 +88,7 @@ class _Ports:
 
         self.frame_port: list[int] = [self.vxlan_port, port]
         self.peer_source: list[str] = [
-            _match_source(cidr) for cidr in facts.peer_sources if _is_in_family(cidr, ipv6)
+            _match("-s", cidr) for cidr in facts.peer_sources if _is_in_family(cidr, ipv6)
         ]
 
 
@@ -101,13 +106,20 @@ class _Exposures:
         self.exposed: list[Cidr] = [entry.subnet for entry in entries]
         self.masqueraded: list[Cidr] = [entry.subnet for entry in entries if entry.masquerades]
         self.unmasqueraded: list[Cidr] = [entry.subnet for entry in entries if not entry.masquerades]
+        self.exposed_host: list[Cidr] = [entry.host for entry in entries]
+        self.automatic_admission: list[str] = [
+            f"{_match('-s', source)}-d {entry.subnet}"
+            for entry in entries
+            for source in entry.allow_from
+            if _is_in_family(source, ipv6)
+        ]
         self.multicast: str = "ff00::/8" if ipv6 else "224.0.0.0/4"
 
         self.own_interface: list[IsolatedExposure] = [
             exposure for exposure in facts.isolated_exposures if _is_in_family(exposure.cidr, ipv6)
         ]
         self.admitted: list[_Admission] = [
-            _Admission(_match_source(source), exposure.device, exposure.host)
+            _Admission(_match("-s", source), exposure.device, exposure.host)
             for exposure in self.own_interface
             for source in exposure.allow_from
             if _is_in_family(source, ipv6)
@@ -123,13 +135,42 @@ class _Exposures:
         self.needs_no_nat: bool = not self.exposed and not facts.has_attached_bridge
 
 
+class _Strays:
+    """The subnets whose packets must not leave by the default route, and the exceptions."""
+
+    def __init__(self, facts: FirewallFacts, ipv6: bool) -> None:
+        subnets = facts.list_overlay_subnets(ipv6=ipv6)
+        # Other packets pass one rule, however many networks there are.
+        self.to_overlay: list[str] = [_match("-d", _find_supernet(subnets))] if subnets else []
+        self.network_subnet: list[Cidr] = [cidr for cidr in facts.network_subnets if cidr in subnets]
+        self.routed: list[str] = [_format_subnet(cidr) for cidr in facts.routed if _is_in_family(cidr, ipv6)]
+        # Docker's new bridges work without the router, unless an uplink may have such a name.
+        self.inner_device: list[str] = [
+            "weave+",
+            "lo",
+            "docker+",
+            *([] if facts.foreign_bridges else ["br-+"]),
+        ]
+        self.not_bridged: str = "-m physdev ! --physdev-is-bridged " if facts.has_br_netfilter else ""
+        self.no_route: str = "icmp6-no-route" if ipv6 else "icmp-net-unreachable"
+        self.filters_output: bool = bool(subnets) or (ipv6 and facts.clear_sources is not None)
+        self.never: bool = False
+
+
+def _find_supernet(subnets: list[Cidr]) -> Cidr:
+    """Return the smallest subnet that contains all of these."""
+    first = min(subnet.network.start for subnet in subnets)
+    last = max(subnet.network.end for subnet in subnets) - 1
+    return type(subnets[0])(first, subnets[0].BITS - (first ^ last).bit_length()).subnet
+
+
+def _match(option: str, subnet: Cidr) -> str:
+    """Return `-s` or `-d` with the subnet and a space. iptables omits a subnet that matches any address."""
+    return f"{option} {_format_subnet(subnet)} " if subnet.prefix_len else ""
+
+
 def _is_in_family(cidr: Cidr, ipv6: bool) -> bool:
     return isinstance(cidr, Cidr6) == ipv6
-
-
-def _match_source(subnet: Cidr) -> str:
-    """Return the option that matches the source. iptables omits it for any source."""
-    return f"-s {_format_subnet(subnet)} " if subnet.prefix_len else ""
 
 
 def _format_subnet(cidr: Cidr) -> str:

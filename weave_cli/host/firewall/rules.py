@@ -48,6 +48,8 @@ RULES: Final = """
 -A WEAVE-FORWARD -i docker_gwbridge -o docker_gwbridge -m conntrack ! --ctstate DNAT -j DROP  if gateway_guard
 # Masqueraded as this host, a container could otherwise inject frames into any network on other hosts.
 -A WEAVE-FORWARD -i {bridge} ! -o {bridge} -j WEAVE-MESH-PORTS
+-A WEAVE-FORWARD -d {exposed} -o weave -j WEAVE-ADMITTED
+-A WEAVE-FORWARD {to_overlay}{not_bridged}-j WEAVE-STRAY
 
 # Drops what --allow-from does not admit. The rest goes on to the operator's rules.
 :WEAVE-EXPOSED  if own_interface
@@ -79,6 +81,7 @@ RULES: Final = """
 -m conntrack ! --ctstate RELATED,ESTABLISHED -m comment --comment "weave: no outside control" -j DROP
 -A WEAVE-INPUT -d {own_interface.host} ! -i {own_interface.device} -j WEAVE-TO-EXPOSED
 -A WEAVE-INPUT -i {bridge_pattern} -j WEAVE-FROM-CONTAINERS
+-A WEAVE-INPUT -d {exposed_host} ! -i weave -j WEAVE-ADMITTED
 # Frames for link-local MAC addresses enter through the port of Docker's bridge, unless it is guarded.
 -A WEAVE-INPUT -i veth+ -m pkttype --pkt-type multicast -j WEAVE-MESH-PORTS
 # The kernel's sockets cannot be bound to the `--host` address. WireGuard chooses its source address by route,
@@ -106,6 +109,16 @@ RULES: Final = """
 -A WEAVE-TO-EXPOSED -m conntrack --ctstate RELATED -j RETURN  if admitted
 -A WEAVE-TO-EXPOSED -j DROP
 
+# Like WEAVE-EXPOSED and WEAVE-TO-EXPOSED, but for the automatic network.
+:WEAVE-ADMITTED  if exposed
+-A WEAVE-ADMITTED -m conntrack --ctstate RELATED,ESTABLISHED --ctdir REPLY -j RETURN
+# DNAT comes from the operator's rules and from published ports.
+-A WEAVE-ADMITTED -m conntrack --ctstate RELATED,DNAT -j RETURN
+-A WEAVE-ADMITTED -i lo -j RETURN
+-A WEAVE-ADMITTED -i {bridge} -m addrtype --dst-type LOCAL -j RETURN
+-A WEAVE-ADMITTED {automatic_admission} -j RETURN
+-A WEAVE-ADMITTED -j DROP
+
 :WEAVE-EXPOSED-DNS  if admitted
 -L INPUT -j WEAVE-EXPOSED-DNS
 -A WEAVE-EXPOSED-DNS {admitted.match}-d {admitted.host} ! -i weave+ -p {protocol} -m {protocol} --dport 53 \
@@ -127,12 +140,25 @@ RULES: Final = """
 -A WEAVE-MESH-PORTS -p tcp -m tcp --dport {mesh_port} -j DROP
 -A WEAVE-MESH-PORTS -p udp -m udp --dport {udp_port} -j DROP
 
+:WEAVE-OUTPUT  if filters_output
+-I OUTPUT -j WEAVE-OUTPUT
 # Trust is based on the source address. In IPv6, unlike IPv4, any user can send from any address
 # (IP_FREEBIND).
-:WEAVE-OUTPUT  if ipv6 and password
--I OUTPUT -j WEAVE-OUTPUT
 -A WEAVE-OUTPUT -p udp -m udp --dport {udp_port} -m owner --socket-exists ! --uid-owner 0 \
--m addrtype ! --src-type LOCAL -j DROP
+-m addrtype ! --src-type LOCAL -j DROP  if ipv6 and password
+-A WEAVE-OUTPUT {to_overlay}-j WEAVE-STRAY
+
+# Without a route to a network, its packets would leave unencrypted by the default route. Only chains that
+# 0.10.3 also has jump here, so a rollback disables this chain.
+:WEAVE-STRAY  if to_overlay
+-A WEAVE-STRAY -o {inner_device} -j RETURN
+# Real machines may have the same addresses, even hosts of the mesh.
+-A WEAVE-STRAY -p udp -m udp --dport {udp_port} -j RETURN
+-A WEAVE-STRAY -p tcp -m tcp --dport {mesh_port} -j RETURN
+-A WEAVE-STRAY -m conntrack --ctstate RELATED,ESTABLISHED --ctdir REPLY -j RETURN
+-A WEAVE-STRAY -d {routed} -j RETURN
+-A WEAVE-STRAY -d {network_subnet} -m comment --comment "weave: network" -j REJECT --reject-with {no_route}
+-A WEAVE-STRAY -d {exposed} -j REJECT --reject-with {no_route}
 
 # Neighbouring hosts can also send packets to the address of Docker's bridge.
 :WEAVE-DNS-GUARD  if dns
@@ -146,6 +172,10 @@ RULES: Final = """
 -A WEAVE-DNS-GUARD -p {protocol} -m {protocol} --dport 53 -j DROP
 
 *mangle
+# deploy/boot_guard.py creates this chain at boot, and WEAVE-STRAY replaces it.
+:WEAVE-BOOT  if never
+-I POSTROUTING -j WEAVE-BOOT
+
 # The tc filters of the host's interface on an isolated network drop routed packets without the mark. It is
 # set after the filter table, where VPNs and the operator use marks of their own.
 :WEAVE-MARK  if own_interface and mangle

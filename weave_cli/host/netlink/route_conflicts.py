@@ -1,11 +1,11 @@
-"""Finds the routes, in any table and either family, that compete with an exposed network's subnet."""
+"""Finds the routes, in any table and either family, that compete with a network's subnet."""
 
 from __future__ import annotations
 
 import errno
 import socket
 import struct
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
@@ -20,9 +20,11 @@ from weave_cli.host.netlink.netlink_socket import (
     read_attributes,
     read_number,
     request,
+    split_messages,
 )
 from weave_cli.host.netlink.routes import LOCAL_TABLE, MAIN_TABLE, RTA_OIF, RTA_TABLE, is_default_route
 from weave_cli.net.addresses import Cidr, Cidr6
+from weave_cli.net.networks import EXPOSURE_PREFIX
 
 # From linux/rtnetlink.h.
 _RTA_DST: Final = 1
@@ -110,15 +112,38 @@ def _diversion_error(own: Cidr, chosen: Route | None) -> RouteConflictError:
 
 def list_overlaps(own: Cidr, device: str) -> Iterator[Route]:
     """Yield the routes that overlap with the subnet, except those on `device` and on the bridge `weave`."""
+    return (route for route in _find_overlaps(_dump_routes(own), [own]) if route.device != device)
+
+
+def list_routed(subnets: Sequence[Cidr]) -> list[Cidr]:
+    """Return the destinations of the operator's routes that overlap with these subnets of one family."""
+    return _find_routed(_dump_routes(subnets[0]), subnets) if subnets else []
+
+
+def changes_routed(datagram: bytes, subnets: Sequence[Cidr]) -> bool:
+    """Whether these route events may change the result of `list_routed`."""
+    return bool(_find_routed((body for _, _, body in split_messages(datagram)), subnets))
+
+
+def _find_routed(messages: Iterable[bytes], subnets: Sequence[Cidr]) -> list[Cidr]:
+    routes = (route for route in _find_overlaps(messages, subnets) if not is_default_route(route.destination))
+    return sorted({route.destination for route in routes if not route.device.startswith(EXPOSURE_PREFIX)})
+
+
+def _dump_routes(subnet: Cidr) -> list[bytes]:
     with kernel_errors("read the routes"):
-        messages = list_objects(GETROUTE, _RTMSG.pack(_family(own), 0, 0, 0, 0))
+        return list_objects(GETROUTE, _RTMSG.pack(_family(subnet), 0, 0, 0, 0))
+
+
+def _find_overlaps(messages: Iterable[bytes], subnets: Sequence[Cidr]) -> Iterator[Route]:
     for message in messages:
         family, _, _, kind, flags = _RTMSG.unpack_from(message)
-        if family != _family(own) or kind == _RTN_THROW or flags & _RTM_F_CLONED:
+        networks = [subnet.network for subnet in subnets if _family(subnet) == family]
+        if not networks or kind == _RTN_THROW or flags & _RTM_F_CLONED:
             continue
         route = _parse_route(message)
-        is_foreign = route.table != LOCAL_TABLE and route.device not in (device, BRIDGE)
-        if is_foreign and route.destination.network.overlaps(own.network):
+        is_foreign = route.table != LOCAL_TABLE and route.device != BRIDGE
+        if is_foreign and any(map(route.destination.network.overlaps, networks)):
             yield route
 
 

@@ -20,6 +20,11 @@ _BOOTED: Final = Path("/run/systemd/system")
 _PROGRAM: Final = "systemctl"
 
 
+def is_booted() -> bool:
+    """Whether systemd is the host's init system."""
+    return on_host(_BOOTED).is_dir()
+
+
 def check_systemd() -> None:
     """Raise HostError unless systemd is the init system."""
     if not _BOOTED.is_dir() or find_program(_PROGRAM) is None:

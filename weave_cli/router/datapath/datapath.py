@@ -15,6 +15,7 @@ from weave_cli.base.names import PeerName
 from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.network import HostNetwork, release_ports
+from weave_cli.net.addresses import Cidr
 from weave_cli.net.networks import AUTOMATIC, Network
 from weave_cli.router.datapath.filter_upkeep import FilterUpkeep
 from weave_cli.router.datapath.host_upkeep import HostUpkeep
@@ -75,6 +76,10 @@ class DataPath:
         """Set which other peers have each isolated network, by VNI."""
         self.connections.sleeve.taps.set_members(members)
 
+    def set_network_subnets(self, subnets: tuple[Cidr, ...]) -> None:
+        """Keep packets for these subnets from leaving by the default route."""
+        self._tasks.start(self.upkeep.set_network_subnets(subnets))
+
     def forget_macs(self, peer: PeerName, macs: Mapping[int, Collection[bytes]]) -> None:
         """Forget these MAC addresses, by VNI, at `peer`, which may be the local peer."""
         self.connections.sleeve.taps.forget_macs(peer, macs)
@@ -134,6 +139,8 @@ class DataPath:
         self._repair_tasks = (
             supervise("host network", lambda: self.upkeep.repair_forever(self.connections.resume)),
             supervise("MTU of uplinks", self.upkeep.follow_guest_mtus),
+            supervise("IPv4 routes", lambda: self.upkeep.follow_routes(ipv6=False)),
+            supervise("IPv6 routes", lambda: self.upkeep.follow_routes(ipv6=True)),
             supervise("bridge ports", self._ports.run),
             supervise("removed tc filters", self.filters.follow_removals),
             supervise("tc filters", self.filters.repair_forever),

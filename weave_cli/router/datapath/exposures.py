@@ -7,6 +7,7 @@ reboot the bridge is gone, and the stored addresses are restored.
 from __future__ import annotations
 
 import asyncio
+import json
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import suppress
@@ -16,7 +17,7 @@ from weave_cli.base.errors import StoreError, UsageError
 from weave_cli.host.devices.bridge import read_exposed, remove_exposed
 from weave_cli.host.firewall.facts import Exposure
 from weave_cli.host.system.identity import read_boot_id
-from weave_cli.net.addresses import Cidr, parse_cidr
+from weave_cli.net.addresses import Cidr, Cidr6, parse_any_cidr, parse_cidr
 from weave_cli.net.ipv6 import Ipv6Subnets, derive_address6
 
 if TYPE_CHECKING:
@@ -27,6 +28,8 @@ log = logging.getLogger(__name__)
 #: Keys in the store.
 _KEY: Final = "exposures"
 _DNS_KEY: Final = "exposure dns"
+#: `{"10.32.0.1/12": ["192.168.1.0/24"]}`. It has a key of its own, so that 0.10.3 can read the others.
+_SOURCES_KEY: Final = "exposure sources"
 _MASQUERADED: Final = "masquerade"
 _PLAIN: Final = "plain"
 
@@ -70,12 +73,18 @@ class ExposureManager:
         """The host's own addresses, each IPv4 address before its IPv6 counterpart."""
         return tuple(exposure.cidr for exposure in self._with_ipv6(self._exposures.values()))
 
+    def list_sources(self) -> list[Cidr]:
+        """The subnets that any of the addresses admits."""
+        return list(dict.fromkeys(cidr for entry in self._exposures.values() for cidr in entry.allow_from))
+
     async def recall(self) -> None:
         """Restore the stored addresses. Call it before the host's network is set up.
 
         `expose` and `hide` block until it has finished.
         """
         boot_id, saved = decode_exposures(self._store.find_text(_KEY) or "")
+        sources = decode_sources(self._store.find_text(_SOURCES_KEY) or "{}")
+        saved = tuple(entry._replace(allow_from=sources.get(str(entry.cidr), ())) for entry in saved)
         present = await asyncio.to_thread(read_exposed)
         self._exposures = merge_exposures(
             saved, present, is_same_boot=boot_id == self._boot_id and present is not None
@@ -88,11 +97,14 @@ class ExposureManager:
         await self._apply(self._exposures.values())
         self._is_recalled.set()
 
-    async def expose(self, cidr: Cidr, *, masquerades: bool) -> None:
-        """Add an address. On failure, raises HostError and changes nothing."""
+    async def expose(self, cidr: Cidr, *, masquerades: bool, allow_from: tuple[Cidr, ...]) -> None:
+        """Add an address or replace its settings. On failure, raises WeaveError and changes nothing."""
+        for source in allow_from:
+            if isinstance(source, Cidr6) and not self._ipv6_subnets.is_on:
+                raise UsageError(f"cannot admit {source}: this host was launched without --ipv6")
         await self._is_recalled.wait()
         async with self._changing:
-            wanted = {**self._exposures, cidr: Exposure(cidr, masquerades)}
+            wanted = {**self._exposures, cidr: Exposure(cidr, masquerades, allow_from)}
             try:
                 await self._apply(wanted.values())
             except BaseException:
@@ -138,6 +150,7 @@ class ExposureManager:
         self.wants_dns = self.wants_dns and bool(self._exposures)
         self._store.save_text(_DNS_KEY, "yes" if self.wants_dns else "")
         self._store.save_text(_KEY, encode_exposures(self._boot_id, self._exposures.values()))
+        self._store.save_text(_SOURCES_KEY, encode_sources(self._exposures.values()))
         self._pump()
 
 
@@ -154,6 +167,19 @@ def encode_exposures(boot_id: str, exposures: Iterable[Exposure]) -> str:
     """Encode exposed addresses for the store, as `BOOT-ID CIDR=masquerade CIDR=plain ...`."""
     fields = (f"{exposure.cidr}={_MASQUERADED if exposure.masquerades else _PLAIN}" for exposure in exposures)
     return " ".join((boot_id, *fields))
+
+
+def encode_sources(exposures: Iterable[Exposure]) -> str:
+    return json.dumps({str(entry.cidr): list(map(str, entry.allow_from)) for entry in exposures})
+
+
+def decode_sources(text: str) -> dict[str, tuple[Cidr, ...]]:
+    """Return the admitted subnets by exposed address. Unreadable data admits no machine."""
+    try:
+        return {cidr: tuple(map(parse_any_cidr, sources)) for cidr, sources in json.loads(text).items()}
+    except (AttributeError, TypeError, ValueError, UsageError) as error:
+        log.error("discarding the unreadable list of 'weave expose --allow-from': %s", error)
+        return {}
 
 
 def decode_exposures(text: str) -> tuple[str, tuple[Exposure, ...]]:

@@ -15,8 +15,10 @@ from weave_cli.base.errors import HostError
 from weave_cli.daemon.tasks import cancel, time_to_tick
 from weave_cli.host.changes import (
     open_firewall_events,
+    open_route_events,
     open_routing_events,
     receive_event,
+    receive_pending,
     take_snapshot,
     wait_for_change,
 )
@@ -25,6 +27,7 @@ from weave_cli.host.devices.bridge_ports import adjust_mtus, is_larger_guest, op
 from weave_cli.host.firewall.facts import Exposure, FirewallFacts, IsolatedExposure
 from weave_cli.host.firewall.iptables import has_legacy_tables
 from weave_cli.host.netlink.ip_sockets import has_ipv6
+from weave_cli.host.netlink.route_conflicts import changes_routed
 from weave_cli.host.network import MAX_MTU, HostNetwork, HostNetworkConfig, ensure_network, lacks_guard
 from weave_cli.host.system.sysctls import ensure_sysctls
 from weave_cli.net.addresses import Cidr
@@ -97,6 +100,23 @@ class HostUpkeep:
         """Set the subnets from which the UDP ports accept packets, like `set_exposures`."""
         if sources != self._config.firewall.peer_sources:
             await self._change_firewall(lambda facts: replace(facts, peer_sources=sources))
+
+    async def set_network_subnets(self, subnets: tuple[Cidr, ...]) -> None:
+        """Keep packets for these subnets from the default route. The next check retries after a failure."""
+        async with self._changing:
+            before = self._config
+            self._config = replace(before, firewall=replace(before.firewall, network_subnets=subnets))
+            if self._network is not None and self._config != before:
+                await asyncio.to_thread(ensure_network, self._config)
+
+    async def follow_routes(self, *, ipv6: bool) -> None:
+        """Update the rules as soon as the operator adds or removes a route into a network. Runs forever."""
+        with open_route_events(ipv6=ipv6) as events:
+            while True:
+                datagrams = [await receive_event(events), *receive_pending(events)]
+                subnets = self._config.firewall.list_overlay_subnets(ipv6=ipv6)
+                if subnets and any(not data or changes_routed(data, subnets) for data in datagrams):
+                    await self._change_firewall(lambda facts: facts)
 
     async def redirect_dns(self, address: str, former: tuple[str, ...]) -> None:
         """Block other hosts' queries to weaveDNS's `address`, and redirect those to its `former` addresses.

@@ -15,7 +15,14 @@ from weave_cli.base.errors import HostError
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
 from weave_cli.host.changes import receive_event, receive_pending
 from weave_cli.host.devices.bridge_ports import open_device_events
-from weave_cli.host.devices.port_guard import HAIRPIN, ISOLATED, guard_port, is_guarded, set_flags
+from weave_cli.host.devices.port_guard import (
+    HAIRPIN,
+    ISOLATED,
+    guard_gateway_port,
+    guard_port,
+    is_guarded,
+    set_flags,
+)
 from weave_cli.host.devices.wanted_ports import FLAG_NAMES, WantedPorts
 from weave_cli.host.netlink.endpoint_requests import PortOption
 from weave_cli.host.netlink.links import Link, find_link_by_index, list_links
@@ -82,6 +89,8 @@ class PortUpkeep:
                     guard_port(port)
                 set_flags(port, flags)
                 _log_flags(port, before.get(port.index), flags, is_ours=is_ours)
+            if is_affected and wanted.is_gateway_port(port):
+                guard_gateway_port(port)
         return WantedPorts(self._links.values()).list_detached()
 
     def _read_changed(self, datagrams: list[bytes]) -> set[int]:

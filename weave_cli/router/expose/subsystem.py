@@ -158,14 +158,19 @@ class ExposeSubsystem(Subsystem):
 
     def report(self) -> list[ExposureStatus]:
         cidrs = self._automatic.cidrs()
-        rows = [self._describe(BRIDGE, cidrs, wants_dns=self._automatic.wants_dns)] if cidrs else []
+        automatic = self._describe(
+            BRIDGE, cidrs, self._automatic.list_sources(), wants_dns=self._automatic.wants_dns
+        )
+        rows = [automatic] if cidrs else []
         for name, exposure in sorted(self._stored.items()):
             link = self._links.get(name)
             row = self._describe(
-                self._derive(name).exposure, link.cidrs if link else (), wants_dns=exposure.wants_dns
+                self._derive(name).exposure,
+                link.cidrs if link else (),
+                exposure.allow_from,
+                wants_dns=exposure.wants_dns,
             )
             row["Network"] = name
-            row["AllowFrom"] = list(map(str, exposure.allow_from))
             row["Error"] = self._errors.get(name) or row["Error"]
             rows.append(row)
         return rows
@@ -174,13 +179,15 @@ class ExposeSubsystem(Subsystem):
         """Respond to a peer's inquiry: on which of these networks is this host exposed?"""
         return {EXPOSED: sorted(self._stored.keys() & names)}
 
-    def _describe(self, device: str, cidrs: tuple[Cidr, ...], *, wants_dns: bool) -> ExposureStatus:
+    def _describe(
+        self, device: str, cidrs: tuple[Cidr, ...], sources: Sequence[Cidr], *, wants_dns: bool
+    ) -> ExposureStatus:
         listeners = self._listeners if wants_dns and cidrs else None
         return {
             "Network": "",
             "Device": device,
             "Addresses": list(map(str, cidrs)),
-            "AllowFrom": [],
+            "AllowFrom": list(map(str, sources)),
             "Domain": self._dns.registry.domain.rstrip(".") if self._dns and wants_dns else "",
             "DNSServer": format_address(cidrs[0].address)
             if listeners and listeners.is_serving(cidrs)

@@ -11,9 +11,17 @@ from weave_cli.base.json_values import Json, JsonError
 from weave_cli.net.addresses import Cidr, parse_cidr
 from weave_cli.net.network_config import TRUE_VALUES
 from weave_cli.net.networks import FALSE_VALUES
-from weave_cli.router.http.parameters import cidr_text, json_response, read_flag, read_form, text_response
+from weave_cli.router.http.parameters import (
+    cidr_text,
+    json_response,
+    list_values,
+    read_flag,
+    read_form,
+    text_response,
+)
 from weave_cli.router.http.roles import RouterService
 from weave_cli.router.networks.definitions import is_valid_name
+from weave_cli.router_api.exposures import parse_sources
 from weave_cli.router_api.network_copies import decode_copy
 from weave_cli.router_api.shared_networks import decode_request, encode_entries
 
@@ -43,12 +51,16 @@ class NetworkRoutes:
 
     async def expose(self, request: web.Request) -> web.Response:
         cidr = _parse_exposed_cidr(request)
-        text = (await read_form(request)).get("skipNAT", "false")
+        form = await read_form(request)
+        sources = parse_sources(list_values(form, "allow-from"))
+        text = form.get("skipNAT", "false")
         if text not in TRUE_VALUES | FALSE_VALUES:
             raise UsageError(f"unable to parse skipNAT option: {text}")
         try:
             # A client that disconnects must not leave an address without its firewall rules.
-            await asyncio.shield(self._router.exposures.expose(cidr, masquerades=text not in TRUE_VALUES))
+            await asyncio.shield(
+                self._router.exposures.expose(cidr, masquerades=text not in TRUE_VALUES, allow_from=sources)
+            )
         except WeaveError as error:
             return text_response(f"unable to expose: {error.message}\n", status=500)
         return web.Response(status=204)

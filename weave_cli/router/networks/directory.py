@@ -25,6 +25,7 @@ from weave_cli.net.network_definition import (
     encode_definition,
     read_subnet,
 )
+from weave_cli.net.network_limit import list_subnets
 from weave_cli.net.networks import derive_isolated_network
 from weave_cli.net.only_networks import describe_unlisted
 from weave_cli.net.unsupported_options import check_supported
@@ -166,6 +167,10 @@ class NetworkDirectory:
 
     def subnets(self) -> Sequence[Cidr]:
         return [read_subnet(network.subnet) for network in self._admitted()]
+
+    def list_all_subnets(self) -> list[Cidr]:
+        """Like `subnets`, but sorted, and with those of IPv6."""
+        return sorted((subnet for network in self._admitted() for subnet in list_subnets(network)), key=str)
 
     def has_ipv6(self) -> bool:
         """Whether any network gives IPv6 addresses to containers."""

@@ -202,6 +202,8 @@ class NetworksSubsystem(Subsystem):
 
     def _update_registry(self) -> None:
         self._context.limit.update(self.channel.networks)
+        subnets = filter(self._context.limit.may_block, self.directory.list_all_subnets())
+        self._datapath.core.set_network_subnets(tuple(subnets))
         if self._registry:
             self._registry.set_isolated_subnets(self.directory.subnets())
 

@@ -25,9 +25,13 @@ class ExposureStatus(TypedDict):
     Error: str
 
 
+def name_network(exposure: ExposureStatus) -> str:
+    return exposure["Network"] or "weave"
+
+
 def describe_exposure(exposure: ExposureStatus) -> str:
     """Summarize an exposure in one line."""
-    parts = [f"{' '.join(exposure['Addresses']) or 'no address'} on {exposure['Network'] or 'weave'}"]
+    parts = [f"{' '.join(exposure['Addresses']) or 'no address'} on {name_network(exposure)}"]
     if exposure["DNSServer"]:
         parts.append("with DNS")
     if exposure["AllowFrom"]:

@@ -207,7 +207,7 @@ def test_router_counts_as_down_without_docker(tmp_path: Path) -> None:
         ({"allow_from": ("",)}, "invalid subnet"),
         ({"allow_from": ("192.168.1.7/24",)}, "invalid subnet"),
         ({"allow_from": ("10.0.0.0/8", "fd00::/129")}, "invalid subnet"),
-        ({"allow_from": ("10.0.0.0/8",), "network": None}, "needs --network"),
+        ({"allow_from": ("lan",), "network": None}, "invalid subnet"),
         ({"arguments": ("10.2.1.1/24",)}, "an address cannot be used"),
         ({"without_masquerade": True}, "--without-masquerade cannot be used"),
     ],

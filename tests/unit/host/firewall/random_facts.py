@@ -28,6 +28,7 @@ RECORDED = {
     "mesh_port": st.integers(1, 65533),
     "mesh_address": st.sampled_from([None, "::", "0.0.0.0", "10.0.0.1", "fd00::1", "fe80::1%eth0"]),
     "dns_listen_address": st.just("") | _DNS_ADDRESSES,
+    "network_subnets": _tuples(_CIDRS.map(lambda cidr: cidr.subnet)),
     "clear_sources": st.none() | _SOURCES,
     "peer_sources": _SOURCES,
     "isolated_exposures": _tuples(
@@ -38,7 +39,8 @@ RECORDED = {
 KNOWN_TO_COMMANDS = {
     "docker_bridge": _BRIDGES,
     "control_address": st.sampled_from(["", "127.0.0.1:6784", "127.0.0.2:7000", "0.0.0.0:6784"]),
-    "exposures": _tuples(st.builds(Exposure, _CIDRS, st.booleans())),
+    "exposures": _tuples(st.builds(Exposure, _CIDRS, st.booleans(), _SOURCES)),
+    "routed": _tuples(_CIDRS.map(lambda cidr: cidr.subnet)),
     "docker_bridges": _tuples(_BRIDGES),
     "foreign_bridges": _tuples(st.sampled_from(["br-lan", "br-dmz"])),
     "has_attached_bridge": st.booleans(),

@@ -20,6 +20,7 @@ from weave_cli.host.firewall.recorded_facts import (
     has_gateway_guard,
     is_masqueraded,
     masquerades_dnat,
+    read_admitted,
     with_router_facts,
 )
 from weave_cli.host.firewall.rules import FILTER, NAT
@@ -61,3 +62,10 @@ def test_the_state_of_the_host_is_recovered(facts: FirewallFacts) -> None:
     assert {exposure.subnet for exposure in exposures if is_masqueraded(exposure.subnet, nat)} == masqueraded
     assert masquerades_dnat(nat) == (bool(exposures) and not facts.filters_bridges)
     assert has_gateway_guard(list_rules(facts)) == facts.guards_gateway
+    for exposure in facts.exposures:
+        ipv6 = isinstance(exposure.cidr, Cidr6)
+        sources = {
+            cidr for other in facts.exposures if other.subnet == exposure.subnet for cidr in other.allow_from
+        }
+        recovered = read_admitted(exposure.subnet, list_rules(facts, ipv6=ipv6))
+        assert set(recovered) == {cidr for cidr in sources if isinstance(cidr, Cidr6) == ipv6}

@@ -267,7 +267,12 @@ def test_exposed_subnets_are_accepted_and_translated() -> None:
     )
     facts = FirewallFacts(exposures=exposures)
     nat = chain("WEAVE", facts)
-    assert chain("WEAVE-FORWARD", facts) == chain("WEAVE-FORWARD", FirewallFacts())
+    assert chain("WEAVE-FORWARD", facts).rules == (
+        *chain("WEAVE-FORWARD", FirewallFacts()).rules,
+        "-d 10.2.1.0/24 -o weave -j WEAVE-ADMITTED",
+        "-d 10.3.0.0/16 -o weave -j WEAVE-ADMITTED",
+        "-d 10.2.0.0/15 -m physdev ! --physdev-is-bridged -j WEAVE-STRAY",
+    )
     assert chain("WEAVE-ROUTED", facts).rules == (
         "-d 10.2.1.0/24 -o weave -j ACCEPT",
         "-d 10.3.0.0/16 -o weave -j ACCEPT",

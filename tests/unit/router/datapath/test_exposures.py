@@ -14,6 +14,7 @@ from weave_cli.router.datapath import exposures as exposures_module
 from weave_cli.router.datapath.exposures import (
     ExposureManager,
     decode_exposures,
+    decode_sources,
     encode_exposures,
     merge_exposures,
 )
@@ -68,7 +69,7 @@ def test_addresses_are_restored_at_startup(
         first = ExposureManager(store, Upkeep().set_exposures, store.commit, Ipv6Subnets())
         await first.recall()
         for cidr in (ONE, TWO, THREE):
-            await first.expose(cidr, masquerades=True)
+            await first.expose(cidr, masquerades=True, allow_from=(cidr.subnet,))
         await first.hide(THREE)
         store.close()
         monkeypatch.setattr(exposures_module, "read_exposed", lambda: present)
@@ -77,7 +78,14 @@ def test_addresses_are_restored_at_startup(
         store.close()
         return upkeep
 
-    assert [exposure.cidr for exposure in asyncio.run(restart()).wanted] == expected
+    wanted = asyncio.run(restart()).wanted
+    assert [exposure.cidr for exposure in wanted] == expected
+    assert all(exposure.allow_from == (exposure.subnet,) for exposure in wanted)
+
+
+@pytest.mark.parametrize("text", ["", "[]", '{"10.1.0.1/16": 7}', '{"10.1.0.1/16": ["lan"]}'])
+def test_an_unreadable_list_admits_no_machine(text: str) -> None:
+    assert decode_sources(text) == {}
 
 
 def test_change_waits_until_the_addresses_are_restored(
@@ -88,7 +96,7 @@ def test_change_waits_until_the_addresses_are_restored(
     async def expose_early() -> Upkeep:
         store, upkeep = Store(tmp_path / "weave.db"), Upkeep()
         exposures = ExposureManager(store, upkeep.set_exposures, store.commit, Ipv6Subnets())
-        early = asyncio.create_task(exposures.expose(TWO, masquerades=True))
+        early = asyncio.create_task(exposures.expose(TWO, masquerades=True, allow_from=()))
         await asyncio.sleep(0)
         await exposures.recall()
         await early

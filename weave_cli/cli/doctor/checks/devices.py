@@ -28,6 +28,7 @@ _CONSEQUENCES: Final[Mapping[Purpose, str]] = {
     Purpose.ONLY_NETWORKS: "other hosts can reach more than the containers on the listed networks",
     Purpose.ISOLATE_CONTAINERS: "the container is not isolated from the others on its network",
     Purpose.EXPOSURE: "this host does not keep the exposed network isolated",
+    Purpose.GATEWAY: "the container can intercept the outside traffic of containers on other networks",
     Purpose.LINK_LOCAL: "containers' frames to link-local MAC addresses are not dropped there",
 }
 

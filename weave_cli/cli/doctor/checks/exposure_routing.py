@@ -13,7 +13,7 @@ from weave_cli.cli.doctor.findings import Finding, failure, note, warning
 from weave_cli.cli.doctor.peer_facts import PeerFacts
 from weave_cli.host.netlink.route_conflicts import RouteConflictError, check_routes, list_wider_routes
 from weave_cli.net.addresses import is_in_subnets, normalize_ip, parse_any_cidr
-from weave_cli.router_api.report.exposures import ExposureStatus
+from weave_cli.router_api.report.exposures import ExposureStatus, name_network
 from weave_cli.router_api.report.mesh import Router
 
 
@@ -56,7 +56,7 @@ def check_admitted_hosts(
     if admitted:
         yield warning(
             "expose.admitted",
-            f"--allow-from admits other weave hosts to network {exposure['Network']}:"
+            f"--allow-from admits other weave hosts to network {name_network(exposure)}:"
             f" {', '.join(sorted(admitted))}",
             why="all their containers, on any network, can get in under their host's address",
             fix=advise(
