@@ -5,11 +5,12 @@ Docker calls the plugin for every change, so the plugin or a substitute must res
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from http import HTTPStatus
-from typing import Any, Final
+from typing import Final
 
 from docker.errors import NotFound
 
@@ -72,29 +73,30 @@ def list_swarm_networks(client: Docker) -> Sequence[WeaveNetwork]:
 
 
 def _list_networks(client: Docker, drivers: Collection[str]) -> Sequence[WeaveNetwork]:
-    rows = (row for row in list_network_rows(client) if row["Driver"] in drivers)
-    networks = (_find_network(client, row["Id"], drivers) for row in rows)
-    return tuple(network for network in networks if network is not None)
+    ids = [row["Id"] for row in list_network_rows(client) if row["Driver"] in drivers]
+    return _read_networks(client, ids, drivers)
 
 
 def find_our_network(client: Docker, network_id: str) -> WeaveNetwork | None:
     """Return a network of weave; None if it does not exist or uses another driver."""
-    return _find_network(client, network_id, PLUGIN_DRIVERS)
+    return next(iter(_read_networks(client, [network_id], PLUGIN_DRIVERS)), None)
 
 
-def _find_network(client: Docker, network_id: str, drivers: Collection[str]) -> WeaveNetwork | None:
-    details = lookup.inspect_network(client, network_id)
-    if details is None or details["Driver"] not in drivers:
-        return None
-    endpoints: dict[str, dict[str, Any]] = details.get("Containers") or {}
-    attached = tuple(
-        ConnectedContainer(id=key, name=endpoint["Name"]) for key, endpoint in sorted(endpoints.items())
-    )
-    return WeaveNetwork(
-        id=details["Id"],
-        name=details["Name"],
-        attached=attached,
-        stopped=list_stopped(client, details),
+def _read_networks(client: Docker, ids: Iterable[str], drivers: Collection[str]) -> Sequence[WeaveNetwork]:
+    inspected = (lookup.inspect_network(client, network_id) for network_id in ids)
+    networks = [details for details in inspected if details is not None and details["Driver"] in drivers]
+    members = _map_members(client) if networks else {}
+    return tuple(
+        WeaveNetwork(
+            id=details["Id"],
+            name=details["Name"],
+            attached=tuple(
+                ConnectedContainer(id=key, name=endpoint["Name"])
+                for key, endpoint in sorted((details.get("Containers") or {}).items())
+            ),
+            stopped=_select_stopped(members, details),
+        )
+        for details in networks
     )
 
 
@@ -103,15 +105,23 @@ def list_stopped(client: Docker, network: Facts) -> tuple[str, ...]:
 
     Their state does not matter: one in a restart loop is `restarting`, and may be running a moment later.
     """
+    return _select_stopped(_map_members(client), network)
+
+
+def _map_members(client: Docker) -> Mapping[str, Mapping[str, str]]:
+    """Map each network's ID to the names of the containers that need it, by their IDs."""
+    members: dict[str, dict[str, str]] = defaultdict(dict)
+    for row in list_container_rows(client, all=True):
+        # After a crash, Docker can list a removed one without a name.
+        if row.get("State") != "removing" and (name := read_row_name(row)):
+            for endpoint in read_endpoints(row):
+                members[endpoint.network_id][row["Id"]] = name
+    return members
+
+
+def _select_stopped(members: Mapping[str, Mapping[str, str]], network: Facts) -> tuple[str, ...]:
     attached = network.get("Containers") or {}
-    names = (
-        read_row_name(row)
-        for row in list_container_rows(client, all=True)
-        if row["Id"] not in attached
-        and row.get("State") != "removing"
-        and any(endpoint.network_id == network["Id"] for endpoint in read_endpoints(row))
-    )
-    return tuple(sorted(filter(None, names)))  # after a crash, Docker can list a removed one without a name
+    return tuple(sorted(name for key, name in members.get(network["Id"], {}).items() if key not in attached))
 
 
 def create_network(client: Docker, network: DockerNetwork) -> bool:

@@ -14,3 +14,15 @@ def test_stale_endpoint_is_disconnected_by_name() -> None:
     assert engine.calls == ["disconnect abc", "disconnect web"]
     for attached in network.attached:  # disconnecting again is not an error
         networks.disconnect(engine.client, network, attached)
+
+
+def test_containers_are_listed_once_for_all_networks(mocker) -> None:
+    engine = FakeEngine()
+    listing = mocker.spy(networks, "list_container_rows")
+    assert not networks.list_our_networks(engine.client) and not listing.called
+    for number in range(5):
+        network = engine.add_network(f"net{number}", "weavemesh")
+        engine.add(f"db{number}", is_running=False, member_of=network.id)
+    found = networks.list_our_networks(engine.client)
+    assert {network.name: network.stopped for network in found} == {f"net{n}": (f"db{n}",) for n in range(5)}
+    assert listing.call_count == 1
