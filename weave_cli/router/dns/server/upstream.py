@@ -40,8 +40,8 @@ log = logging.getLogger(__name__)
 
 
 #: Maximum pending queries. Further ones fail immediately, so that a dead upstream server cannot cause
-#: unbounded socket use.
-MAX_PENDING: Final = 256
+#: unbounded socket use. Docker's resolver forwards 1,024 for each container, and queues the rest.
+MAX_PENDING: Final = 4096
 #: Maximum queries that wait for our own names. They have no socket, and are counted separately, so that a
 #: dead upstream server does not fail the first queries of a new container.
 _MAX_WAITING: Final = 256

@@ -257,7 +257,8 @@ def test_servfail_without_upstream_servers(tcp: bool) -> None:
     assert response.rcode() == dns.rcode.SERVFAIL and response.flags & dns.flags.RA
 
 
-def test_silent_upstream_does_not_block_local_names_and_excess_queries_fail_fast(tmp_path: Path) -> None:
+def test_silent_upstream_does_not_block_local_names_and_excess_queries_fail_fast(tmp_path, monkeypatch):
+    monkeypatch.setattr(dns_upstream, "MAX_PENDING", 64)
     with fake_upstream(lambda query: [], address="127.0.0.9") as silent:
         with (
             serving(upstream=("127.0.0.9",), upstream_port=silent.port, directory=tmp_path) as server,
@@ -270,6 +271,13 @@ def test_silent_upstream_does_not_block_local_names_and_excess_queries_fail_fast
             assert str(response.question[0].name) == f"x{dns_upstream.MAX_PENDING * 3 // 4}.example.com."
             assert addresses(ask(server, "web.weave.local.")) == ["0.0.0.1"]
             assert addresses(ask(server, "web.weave.local.", tcp=True)) == ["0.0.0.1"]
+
+
+def test_a_client_may_have_as_many_pending_queries_as_docker_forwards(monkeypatch):
+    monkeypatch.setattr(dns_upstream, "find_capacity", lambda maximum, **_: maximum)
+    upstream = dns_upstream.Upstream()
+    for sender in ("172.18.0.2", "172.18.0.3"):
+        assert all(upstream.reserve(dns_upstream.Unanswered.ASK_UPSTREAM, sender) for _ in range(1024))
 
 
 def test_unanswered_queries_of_one_client_do_not_fail_another(tmp_path: Path, monkeypatch, caplog) -> None:
