@@ -73,6 +73,7 @@ class AccessPolicy:
         changes: who may make changes over TCP; None for a socket that only root can open.
         """
         self._changes = changes
+        self.is_tcp = changes is not None
         self.is_loopback = is_loopback
         self.root_socket = root_socket
         """The path of the control socket, to suggest to refused clients."""

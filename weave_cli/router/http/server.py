@@ -45,6 +45,7 @@ from weave_cli.router.http.exposure_routes import ExposureRoutes
 from weave_cli.router.http.member_routes import make_member_routes
 from weave_cli.router.http.name_routes import NameRoutes
 from weave_cli.router.http.network_routes import NetworkRoutes
+from weave_cli.router.http.pacing import ReaderPace
 from weave_cli.router.http.parameters import error_response, text_response
 from weave_cli.router.http.roles import RouterService
 from weave_cli.router.http.router_routes import RouterRoutes
@@ -120,14 +121,18 @@ async def _map_errors(request: web.Request, handler: Handler) -> web.StreamRespo
 
 
 def _guard(policy: AccessPolicy, refusals: RefusalLog) -> Middleware:
-    """Refuse requests from web pages, and changes by clients that may only read."""
+    """Refuse requests from web pages, and changes by clients that may only read. Pace readers over TCP."""
+    pace = ReaderPace() if policy.is_tcp else None
 
     @web.middleware
     async def refuse(request: web.Request, handler: Handler) -> web.StreamResponse:
         reason = detect_browser_request(request.headers, is_local=policy.is_loopback)
         if reason is not None:
             return text_response(f"the router refuses this request: {reason}\n", status=403)
-        if is_change(request.method, request.path) and not policy.may_change(request.transport):
+        if not is_change(request.method, request.path):
+            if pace:
+                await pace.wait_for_turn()
+        elif not policy.may_change(request.transport):
             if is_unprivileged_command(request.headers, request.transport):
                 # The command shows the error, so doctor has no lost change to report.
                 text = "only root and users with access to Docker may run this command\n"
