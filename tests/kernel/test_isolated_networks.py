@@ -319,7 +319,7 @@ def test_a_removal_is_completed_although_its_client_has_disconnected(
 ) -> None:
     host = underlay.host()
 
-    async def on_change(networks: frozenset[Network]) -> dict[Network, HostError]:
+    async def on_change(networks: frozenset[Network], _changed: object) -> dict[Network, HostError]:
         assert all(is_link_present(network.bridge) for network in networks)
         return {}
 
@@ -353,7 +353,7 @@ def test_network_is_not_removed_while_the_next_router_adopts_it(underlay: Underl
         await before.ensure(RED.key)
         removals: list[asyncio.Task[bool]] = []
 
-        async def on_change(networks: frozenset[Network]) -> dict[Network, HostError]:
+        async def on_change(networks: frozenset[Network], _changed: object) -> dict[Network, HostError]:
             if not removals:
                 removals.append(asyncio.create_task(manager.drop(RED.key)))
                 await asyncio.sleep(0.3)
@@ -382,5 +382,5 @@ def make_manager(on_change: OnChange, idle_s: float = 60.0) -> IsolatedNetworkMa
     )
 
 
-async def _ignore_change(_isolated_networks: frozenset[Network]) -> dict[Network, HostError]:
+async def _ignore_change(*_: frozenset[Network]) -> dict[Network, HostError]:
     return {}

@@ -1,21 +1,26 @@
 """The kernel's events for one container make router and proxy read only that container's devices."""
 
 import asyncio
+import random
 from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from tests.kernel.namespaces import call_in
+from weave_cli.base.names import PeerName
 from weave_cli.daemon.tasks import cancel
 from weave_cli.host.firewall.facts import FirewallFacts
 from weave_cli.host.firewall.iptables import NFT
-from weave_cli.host.netlink import netlink_socket
+from weave_cli.host.netlink import links, netlink_socket
 from weave_cli.host.netlink.links import get_link
 from weave_cli.host.network import HostNetworkConfig
 from weave_cli.proxy.mtu_keeper import keep_mtus
 from weave_cli.router.datapath import host_upkeep
 from weave_cli.router.datapath.announcer import Announcer
+from weave_cli.router.datapath.datapath import DataPath
 from weave_cli.router.datapath.port_upkeep import PortUpkeep
+from weave_cli.router.datapath.settings import DataPathSettings
+from weave_cli.router.datapath.vxlan import fdb
 
 _MTU = 1400
 _DUMP = 0x300
@@ -153,3 +158,32 @@ def test_a_changed_option_of_an_uplink_is_restored_at_the_next_check(host, monke
 
     call_in(host.namespace, lambda: asyncio.run(change()))
     assert "mcast_router 2" in host.run("bridge -d link show dev weave-vxlan")
+
+
+def test_a_new_network_causes_no_work_for_the_others(host, monkeypatch):
+    settings = DataPathSettings(name=PeerName(1), mesh_port=6783, clear_sources=None)
+    parse_link = Mock(wraps=links.parse_link)
+    reconcile = Mock(wraps=fdb.reconcile_fdb)
+    monkeypatch.setattr(links, "parse_link", parse_link)
+    monkeypatch.setattr(fdb, "reconcile_fdb", reconcile)
+    monkeypatch.setattr(fdb, "_TRUSTED_S", 3600)
+
+    async def count_reads():
+        datapath = DataPath(settings, rng=random.Random(1))
+        datapath.report_isolated_networks_to(Mock())
+        await datapath.prepare()
+        await datapath.open()
+        await cancel(*datapath._repair_tasks)  # they read devices at their own pace
+        counts = []
+        try:
+            for number in range(10):
+                parse_link.reset_mock()
+                reconcile.reset_mock()
+                await datapath.isolated_networks.ensure(f"name:net{number}")
+                counts.append((parse_link.call_count, reconcile.call_count))
+        finally:
+            await datapath.close()
+        return counts
+
+    counts = call_in(host.namespace, lambda: asyncio.run(count_reads()))
+    assert counts[-1] == counts[1]

@@ -49,7 +49,7 @@ from weave_cli.host.firewall.kernel_modules import MissingModulesError
 from weave_cli.host.firewall.own_rules import ensure_rules, ensure_rules_without_router, remove_rules
 from weave_cli.host.firewall.vxlan_guard import ensure_guard, has_guard, remove_guard
 from weave_cli.host.netlink.ip_sockets import has_ipv6
-from weave_cli.host.netlink.links import Link, find_link, get_link, list_links, remove_link
+from weave_cli.host.netlink.links import Link, find_link, get_link, list_links, list_ports, remove_link
 from weave_cli.host.netlink.routes import read_underlay_mtu, uses_custom_tables
 from weave_cli.host.system.identity import choose_peer_name
 from weave_cli.host.system.modules import advise_on_modules
@@ -272,7 +272,7 @@ def list_isolated_networks() -> dict[Network, bool]:
 def remove_network(network: Network) -> bool:
     """Remove a network's devices. Returns False if the bridge is in use or does not exist."""
     bridge = find_link(network.bridge)
-    if bridge is None or any(link.master == bridge.index and link.kind == "veth" for link in list_links()):
+    if bridge is None or any(link.kind == "veth" for link in list_ports(bridge)):
         return False
     remove_link(network.vxlan)
     remove_link(network.vxlan6)

@@ -28,7 +28,15 @@ from weave_cli.host.devices.port_mtus import find_port_network, is_container_por
 from weave_cli.host.firewall.iptables import has_br_netfilter
 from weave_cli.host.netlink.endpoint_requests import PortOption, set_port
 from weave_cli.host.netlink.interfaces import read_mtu, set_mtu
-from weave_cli.host.netlink.links import Link, find_link, get_link, kernel_errors, list_links, parse_link
+from weave_cli.host.netlink.links import (
+    Link,
+    find_link,
+    get_link,
+    kernel_errors,
+    list_links,
+    list_ports,
+    parse_link,
+)
 from weave_cli.host.netlink.netlink_socket import NEWLINK, open_events, split_messages
 from weave_cli.net.overlays import VXLAN_OVERHEAD
 
@@ -82,16 +90,13 @@ def largest_packet(guest: Link) -> int:
 
 def find_port_mtu(bridge: str, mtu: int) -> int:
     """Return the MTU for uplinks: `mtu`, or more if a guest sends larger packets. Raises HostError."""
-    index = get_bridge(bridge).index
-    return max(
-        (mtu, *(largest_packet(link) for link in list_links() if link.is_guest and link.master == index))
-    )
+    return max((mtu, *(largest_packet(link) for link in list_ports(get_bridge(bridge)) if link.is_guest)))
 
 
 def find_container_mtu(mtu: int, bridge: Link | None = None) -> int:
     """Return `mtu`, or more if one of our containers on this or any bridge has more. Raises HostError."""
-    ports = (link for link in list_links() if link.is_guest and is_container_port(link.name))
-    return max((mtu, *(port.mtu for port in ports if bridge is None or port.master == bridge.index)))
+    links = list_links() if bridge is None else list_ports(bridge)
+    return max((mtu, *(link.mtu for link in links if link.is_guest and is_container_port(link.name))))
 
 
 def find_bridge_mtu(name: str, mtu: int) -> int:

@@ -176,11 +176,16 @@ def list_links() -> list[Link]:
         return dump_links(must_be_consistent=True)
 
 
-def dump_links(*, must_be_consistent: bool = False) -> list[Link]:
-    """Return all devices, ordered by index. Raises OSError."""
-    bodies = list_objects(
-        GETLINK, _encode_query({_IFLA_EXT_MASK: _SKIP_STATISTICS}), must_be_consistent=must_be_consistent
-    )
+def list_ports(bridge: Link) -> list[Link]:
+    """Return the bridge's ports. The kernel selects them, so other devices cost nothing."""
+    with kernel_errors(f"list the ports of {bridge.name}"):
+        return dump_links(must_be_consistent=True, master=bridge.index)
+
+
+def dump_links(*, must_be_consistent: bool = False, master: int = 0) -> list[Link]:
+    """Return all devices, or those with this master, ordered by index. Raises OSError."""
+    query = _encode_query({_IFLA_EXT_MASK: _SKIP_STATISTICS, _IFLA_MASTER: master})
+    bodies = list_objects(GETLINK, query, must_be_consistent=must_be_consistent)
     return sorted(map(parse_link, bodies), key=lambda link: link.index)
 
 

@@ -190,9 +190,11 @@ class DataPath:
         if (sleeve := self.connections.sleeve.overlays.get(conn_id)) and sleeve.is_working:
             self.connections.vxlan.drive(conn_id, lambda overlay, now: overlay.check(now))
 
-    async def _apply_isolated_networks(self, networks: frozenset[Network]) -> Mapping[Network, HostError]:
+    async def _apply_isolated_networks(
+        self, networks: frozenset[Network], changed: frozenset[Network]
+    ) -> Mapping[Network, HostError]:
         self._traffic.on_devices_changed()
-        await self.connections.kernel.set_networks(networks)
-        errors = await self.connections.sleeve.taps.set_networks(networks, self.mtu)
+        await self.connections.kernel.set_networks(networks, changed)
+        errors = await self.connections.sleeve.taps.set_networks(networks, changed, self.mtu)
         self._on_isolated_networks(frozenset(network.vni for network in networks))
         return errors

@@ -37,8 +37,9 @@ _IDLE_S: Final = 60.0
 #: After `ensure`, a network cannot be dropped for this long: its container is about to be attached.
 _ATTACH_GRACE_S: Final = 2.0
 
-#: Connects these networks to the data path, also after devices were recreated. Returns those that failed.
-OnChange = Callable[[frozenset[Network]], Awaitable[Mapping[Network, HostError]]]
+#: Gets all networks, and connects those of them whose devices are new to the data path. Returns those that
+#: failed.
+OnChange = Callable[[frozenset[Network], frozenset[Network]], Awaitable[Mapping[Network, HostError]]]
 
 
 class IsolatedNetworkManager:
@@ -94,7 +95,7 @@ class IsolatedNetworkManager:
             except HostError as error:
                 log.error("isolated network %06x: %s", network.vni, error)
         if self._used_at:
-            self._errors = await self._on_change(self.isolated_networks)
+            await self._connect(*self._used_at)
         self._is_open.set()
 
     async def ensure(self, key: str) -> Network:
@@ -127,7 +128,7 @@ class IsolatedNetworkManager:
     async def _create(self, network: Network) -> None:
         await asyncio.to_thread(self._create_devices, network)
         self._used_at[network] = read_steady()
-        self._errors = await self._on_change(self.isolated_networks)
+        await self._connect(network)
         if error := self._errors.get(network):
             raise error
         log.info("network %s is isolated network %06x", network.key, network.vni)
@@ -190,7 +191,7 @@ class IsolatedNetworkManager:
                 await asyncio.to_thread(self._create_devices, network)
             await self._correct_mtus()
             if broken:
-                self._errors = await self._on_change(self.isolated_networks)
+                await self._connect(*broken)
 
     async def _remove(self, network: Network) -> bool:
         if not await asyncio.to_thread(remove_network, network):
@@ -201,8 +202,13 @@ class IsolatedNetworkManager:
         self._reserved_until.pop(network, None)
         self._admitted.pop(network, None)
         log.info("removed unused isolated network %06x", network.vni)
-        self._errors = await self._on_change(self.isolated_networks)
+        await self._connect()
         return True
+
+    async def _connect(self, *changed: Network) -> None:
+        """Tell the data path which networks exist. Those that have failed before get another try."""
+        networks = self.isolated_networks
+        self._errors = await self._on_change(networks, networks & {*changed, *self._errors})
 
     def _is_current(self, network: Network) -> bool:
         if network in self._errors:

@@ -97,13 +97,18 @@ class TapPorts:
         self._members: Mapping[int, frozenset[PeerName]] = {}
         self._by_vxlan: set[PeerName] = set()
 
-    async def set_networks(self, isolated: Collection[Network], mtu: int) -> dict[Network, HostError]:
-        """Set this host's networks, whose bridges exist already. Returns the errors of those that failed."""
+    async def set_networks(
+        self, isolated: Collection[Network], changed: Collection[Network], mtu: int
+    ) -> dict[Network, HostError]:
+        """Set this host's networks, whose bridges exist already, and attach the `changed` ones.
+
+        Returns the errors of those that failed.
+        """
         for vni in self._ports.keys() - {network.vni for network in (AUTOMATIC, *isolated)}:
             self._ports.pop(vni).close()
             self._process.send(ForgetIsolatedNetwork(vni=vni))
         errors = {}
-        for network in isolated:
+        for network in changed:
             try:
                 if network.vni in self._ports and is_link_present(network.tap):
                     await self._ports[network.vni].attach(mtu)

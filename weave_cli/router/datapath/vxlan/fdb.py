@@ -212,10 +212,17 @@ class VxlanFdb:
         self._admitted = {}
         await self.apply()
 
-    async def set_networks(self, isolated: Iterable[Network]) -> None:
-        """Set the isolated networks. The VXLAN devices of all networks forward to the same neighbours."""
-        self._networks = (AUTOMATIC, *isolated)
-        await self.apply()
+    async def set_networks(self, isolated: Iterable[Network], changed: Iterable[Network]) -> None:
+        """Set the isolated networks, and read the entries of the `changed` ones again.
+
+        The VXLAN devices of all networks forward to the same neighbours.
+        """
+        async with self._updating:  # an update in progress would record entries of the previous devices
+            self._networks = (AUTOMATIC, *isolated)
+            for network in changed:
+                for device in (network.vxlan, network.vxlan6):
+                    self._applied.pop(device, None)
+        await self._update()
 
     def forget_macs(self, peer: PeerName, macs: Mapping[int, Collection[bytes]]) -> None:
         """Forget these MAC addresses, by VNI, at `peer`."""
