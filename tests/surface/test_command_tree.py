@@ -23,7 +23,7 @@ _ROOT = Path(__file__).parents[2]
 
 _EXPECTED = """
     launch invite connect relaunch stop reset revoke forget rmpeer rejoin prime
-    network discovery expose hide forward
+    place network discovery expose hide forward
     dns-default dns-args dns-lookup dns-add dns-remove
     status ps doctor connectivity report version
     launch-router launch-plugin launch-proxy stop-router stop-plugin stop-proxy
@@ -37,6 +37,7 @@ _HEAVY = (
     "nacl",
     "requests",
     "rich",
+    "ruamel",
     "pyroute2",
     "aiohttp",
     "dns",

@@ -20,6 +20,7 @@ _HEAVY = (
     "pyroute2",
     "requests",
     "rich",
+    "ruamel",
     "urllib3",
 )
 

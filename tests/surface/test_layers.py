@@ -81,6 +81,7 @@ LIBRARIES: Mapping[str, tuple[str, ...]] = {
         "weave_cli.router.wire.session_keys",
         "weave_cli.router.datapath.forwarder.encryption",
     ),
+    "ruamel": ("weave_cli.cli.place.yaml_edits",),
     "rich": ("weave_cli.cli",),
     "click": ("weave_cli.cli",),
     "sqlite3": (

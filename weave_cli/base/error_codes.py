@@ -103,6 +103,11 @@ class Code(_DescribedCode):
     BAD_TOKEN = "bad-token", "the token for --join is mistyped, unreadable, or not a token"
     TOKEN_TRUNCATED = "token-truncated", "a part of the token for --join is missing"
     NO_EFFECT = "no-effect", "nothing was found or changed; without a terminal, the notice nothing-to-do"
+    COMPOSE_PROJECT = "compose-project", "the Compose project cannot be read, or cannot be placed as it is"
+    DATA_AT_RISK = (
+        "data-at-risk",
+        "the placement could separate a service from its data; --force accepts that",
+    )
 
     # Docker and containers
     DOCKER = "docker", "a Docker request failed"

@@ -321,6 +321,11 @@ def read_bash_line() -> tuple[str, str]:
     return until, os.environ.get("COMP_WORDBREAKS", "")
 
 
+def has_compose_file_variable() -> bool:
+    """Whether COMPOSE_FILE selects the files that Compose reads."""
+    return bool(os.environ.get("COMPOSE_FILE"))
+
+
 def wants_colour() -> bool:
     """Whether to use colours: not if NO_COLOR is set (no-color.org) or the terminal has none."""
     return not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"

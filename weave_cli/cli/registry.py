@@ -36,6 +36,7 @@ GROUPS: Final[Mapping[str, Mapping[str, CommandEntry]]] = {
         "prime": CommandEntry("commands.peers", "Wait until addresses can be allocated"),
     },
     "Networks": {
+        "place": CommandEntry("place.command", "Choose which Compose services run on this host"),
         "network": CommandEntry("commands.network", "Create, list or remove networks shared by all hosts"),
         "discovery": CommandEntry(
             "commands.discovery", "Let Traefik or Prometheus find containers on all hosts"
@@ -99,7 +100,7 @@ ALL_COMMANDS: Final = "weave.all_commands"
 #: The commands that `weave --help` lists. It must fit on one screen.
 EVERYDAY: Final = frozenset({
     "launch", "invite", "connect", "relaunch", "stop", "reset", "revoke",
-    "network", "discovery", "expose", "forward", "dns-default", "dns-args",
+    "place", "network", "discovery", "expose", "forward", "dns-args",
     "status", "ps", "doctor", "connectivity", "version", "launch-router", "launch-plugin", "env",
 })  # fmt: skip
 
@@ -127,7 +128,7 @@ ALIASES: Final[Mapping[str, str]] = {
     "info": "status", "inspect": "report", "ls": "ps", "list": "ps", "ip": "ps",
     "kill": "stop", "leave": "reset", "uninstall": "reset",
     "lookup": "dns-lookup", "resolve": "dns-lookup", "nslookup": "dns-lookup",
-    "port-forward": "forward",
+    "port-forward": "forward", "compose": "place",
     "net": "network", "networks": "network ls",
     "ping": "connectivity test", "netcheck": "connectivity test", "test": "connectivity test",
     "pull": "setup", "upgrade": "relaunch", "update": "relaunch", "set": "relaunch",

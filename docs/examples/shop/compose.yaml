@@ -1,4 +1,4 @@
-# An ordinary project, for ../../tutorial.md. Each host copies its hostN.yaml to compose.override.yaml.
+# An ordinary project, for ../../tutorial.md.
 services:
   api:
     image: busybox:1.37

@@ -1,11 +1,8 @@
 # The compose.override.yaml of host1 with nginx in place of Traefik. See ../../reference/compose.md.
 services:
-  db: {deploy: {replicas: 0}} # runs on host2
   web:
     image: nginx
     restart: always
     ports: ["8080:80"]
     volumes: ["./shop.conf:/etc/nginx/conf.d/default.conf:ro"]
     depends_on: [api]
-networks:
-  default: {external: true, name: shop}

@@ -1,6 +1,5 @@
 # The compose.override.yaml of host1. It adds Traefik: see ../../guides/discovery.md.
 services:
-  db: {deploy: {replicas: 0}} # runs on host2
   traefik:
     image: traefik:3.7
     restart: always
@@ -14,5 +13,3 @@ services:
       # By default, Traefik applies changes only every 2 s, and waits 30 s for a connection.
       - --providers.providersthrottleduration=100ms
       - --serverstransport.forwardingtimeouts.dialtimeout=1s
-networks:
-  default: {external: true, name: shop}

@@ -42,8 +42,10 @@ def prepare_host(host: LabHost) -> None:
     shutil.copytree(DOCS / "examples/shop", host.outside("/tmp/shop"))
 
 
-def start_services(host: LabHost, override: str) -> None:
-    host.run(f"cd /tmp/shop && cp {override} compose.override.yaml && docker compose up -d", timeout=180)
+def start_services(host: LabHost, services: str, override: str | None = None) -> None:
+    if override:
+        host.run(f"cd /tmp/shop && cp {override} compose.override.yaml")
+    host.run(f"cd /tmp/shop && weave place {services} && docker compose up -d", timeout=180)
 
 
 def find_container(host: LabHost, service: str) -> Container:

@@ -1,84 +1,147 @@
-"""The overrides of docs/guides/compose.md keep `web` on its database, whatever a user types later."""
+"""`weave place` keeps `web` on its database, whatever a user types later. See docs/guides/compose.md."""
 
 from __future__ import annotations
 
 import json
-import re
+from collections.abc import Iterator
 from typing import Final
 
+import pytest
+
+from tests.documents import read_document
 from tests.lab.checks import until
 from tests.lab.compose import compose_plugin
 from tests.lab.compose.shop import DOCS
 from tests.lab.hosts import LabHost
 from tests.lab.operations import report
 
-_GUIDE: Final = (DOCS / "guides/compose.md").read_text()
-_OVERRIDES: Final = re.findall(r"```yaml\n(.*?)```", _GUIDE, re.DOTALL)
-#: The hosts of a running mesh have neither `weave dns-default` nor a registry.
+Pair = tuple[LabHost, LabHost]
+
+#: Lab hosts have no registry.
 _PROJECT: Final = (
     (DOCS / "examples/placement/compose.yaml")
     .read_text()
-    .replace("    init: true\n", "    init: true\n    dns: 172.17.0.1\n    pull_policy: never\n")
+    .replace("    init: true\n", "    init: true\n    pull_policy: never\n")
+)
+#: `db` is only on an internal network, and `web` also knows it by a link's alias.
+_INTERNAL_PROJECT: Final = (
+    _PROJECT.replace("    depends_on: [db]\n", '    links: ["db:database"]\n    networks: [default, back]\n')
+    .replace('["data:/data"]\n', '["data:/data"]\n    networks: [back]\n')
+    .replace("\nvolumes:", "\nnetworks:\n  back: {internal: true}\nvolumes:")
+)
+_BY_HAND: Final = (
+    "services:\n  %s: {deploy: {replicas: 0}}\nnetworks:\n  default: {external: true, name: shop}\n"
 )
 _OVERRIDE: Final = "compose.override.yaml"
-_UPDATE: Final = "docker compose pull && docker compose up -d"
+_UP: Final = "docker compose up -d"
+_UPDATE: Final = f"docker compose pull && {_UP}"
 _USUAL_COMMANDS: Final = (
     _UPDATE,
-    "docker compose up -d web",
+    f"{_UP} web",
     "docker compose run --rm -T web true",
-    "docker compose down; docker compose up -d",
-    "docker compose up -d --force-recreate",
-    "docker compose up -d db",
+    f"docker compose down; {_UP}",
+    f"{_UP} --force-recreate",
+    f"{_UP} db",
 )
+_COMMANDS_THAT_MUST_FAIL: Final = (
+    "docker compose -f compose.yaml up -d",
+    "COMPOSE_FILE=compose.yaml docker compose up -d db",
+    "docker compose -p other up -d",
+    f"cp -r . ../copy && cd ../copy && {_UP}",
+    f'mv ../placement ../renamed && cd ../renamed && trap "mv ../renamed ../placement" EXIT && {_UP}',
+)
+_AS_USER: Final = "setpriv --reuid=1000 --regid=1000 --groups=$(stat -c %g /var/run/docker.sock)"
+
+
+@pytest.fixture
+def pair(joined_pair: Pair) -> Iterator[Pair]:
+    for host in joined_pair:
+        compose_plugin.install(host)
+        write(host, "compose.yaml", _PROJECT)
+    yield joined_pair
+    for host in joined_pair:
+        host.run("rm -rf /tmp/placement /tmp/copy")
 
 
 def run(host: LabHost, command: str) -> str:
     return host.run(f"cd /tmp/placement && {command}", timeout=120)
 
 
+def refuse(host: LabHost, command: str) -> str:
+    """Run a command that must fail and change nothing, and return its error."""
+    state = "cat /tmp/placement/*; docker ps -aq; docker network ls -q"
+    before = host.run(state)
+    result = host.sh(f"cd /tmp/placement && {command}", timeout=120)
+    assert result.status != 0, command
+    assert host.run(state) == before, command
+    return " ".join(result.stderr.split())
+
+
 def write(host: LabHost, name: str, text: str) -> None:
     host.run(f"mkdir -p /tmp/placement && cat >/tmp/placement/{name}", stdin=text)
 
 
-def store(host: LabHost, value: str) -> None:
-    host.run(f"docker exec placement-db-1 sh -c 'echo {value} >/data/value'")
+def store(host: LabHost, value: str, container: str = "placement-db-1") -> None:
+    host.run(f"docker exec {container} sh -c 'echo {value} >/data/value'")
 
 
-def read(host: LabHost) -> str:
+def read(host: LabHost, name: str = "db") -> str:
     """Return what `web` finds in its database, as soon as one responds."""
 
     def fetch() -> str:
-        result = host.sh("docker exec placement-web-1 timeout 5 wget -qO- http://db/value")
+        result = host.sh(f"docker exec placement-web-1 timeout 5 wget -qO- http://{name}/value")
         return "empty" if "404 Not Found" in result.stderr else result.stdout.strip()
 
     return until(fetch, 30, "a database responds")
 
 
-def list_notes(host: LabHost) -> list[str]:
+def wait_for_copies(host: LabHost, service: str, count: int) -> None:
+    def is_known() -> bool:
+        dns = report(host)["DNS"]
+        return all(
+            sum(row["Service"] == service for row in dns[key]) == count for key in ("Containers", "Services")
+        )
+
+    until(is_known, 30, f"this host knows {count} copies of {service}")
+
+
+def diagnose(host: LabHost) -> dict[str, str]:
+    """Return the verdicts of doctor's findings about Compose projects, by code."""
     findings = json.loads(host.sh("weave doctor -o json", timeout=120).stdout)["data"]["findings"]
-    return [
-        f"{finding['verdict']}: {finding['seen']}"
+    return {
+        finding["code"]: finding["verdict"]
         for finding in findings
-        if finding["code"] == "containers.second-copy"
-    ]
+        if "copy" in finding["code"] or "project" in finding["code"]
+    }
 
 
-def test_web_keeps_its_database(joined_pair: tuple[LabHost, LabHost]) -> None:
-    near, far = joined_pair
-    for host in joined_pair:
-        compose_plugin.install(host)
-        write(host, "compose.yaml", _PROJECT)
-    run(far, "docker compose up -d db")  # the project is older than its overrides
+def test_web_keeps_its_database(pair: Pair) -> None:
+    near, far = pair
+    run(far, f"{_UP} db")  # the project is older than its placement
     store(far, "original")
     run(far, "docker compose stop")
-    for host, override in zip(joined_pair, _OVERRIDES, strict=True):
-        write(host, _OVERRIDE, override)
-    first_options = "".join(re.findall(r"add `(\S+)` this once", _GUIDE))
-    run(far, f"docker compose up -d {first_options}")
-    for command in ("docker compose up -d", *_USUAL_COMMANDS):
+    assert "its container on this host has data" in refuse(far, "weave place web")
+    run(far, f"weave place db && {_UP}")
+    wait_for_copies(near, "db", 1)
+    assert "has data and a container on host2" in refuse(near, "weave place web db")
+    assert "+      replicas: 0" in run(near, f"weave place --dry-run web && test ! -e {_OVERRIDE}")
+    run(near, "weave place web")
+    for command in (_UP, *_USUAL_COMMANDS):
         run(near, command)
         assert read(near) == "original", command
+    for command in _COMMANDS_THAT_MUST_FAIL:
+        assert "could not be found" in refuse(near, command)
+    assert "COMPOSE_PROJECT_NAME=placement" in refuse(near, "cd ../copy && weave place web")
+    run(near, "docker compose -f compose.yaml exec -T web true")  # as in a backup job
+    assert read(near) == "original"
+    assert diagnose(near) == {}
 
+    check_update(near, far)
+    check_move(near, far)
+
+
+def check_update(near: LabHost, far: LabHost) -> None:
+    """A new version replaces the project's file, and adds a service."""
     updated = _PROJECT.replace("init: true", "init: true\n    environment: {VERSION: '2'}")
     for host in (far, near):
         write(host, "compose.yaml", updated)
@@ -87,44 +150,85 @@ def test_web_keeps_its_database(joined_pair: tuple[LabHost, LabHost]) -> None:
     assert read(near) == "original"
     assert "placement-web-1" not in far.run("docker ps -a")
 
-    check_the_old_recipe(near, updated)
-    check_doctor(near, far)
-    check_move(near)
-
-
-def check_the_old_recipe(near: LabHost, project: str) -> None:
-    """The control: with `--no-deps` in place of an override, the first update starts an empty database."""
-    run(near, f"rm {_OVERRIDE}")
-    write(near, "compose.yaml", f"{project}networks:\n  default: {{external: true, name: shop}}\n")
-    run(near, "docker compose up -d --no-deps web")
+    write(near, "compose.yaml", updated.replace("\nvolumes:", "\n  cache: {image: busybox}\nvolumes:"))
+    document = read_document(run(near, "weave place -o json"))
+    assert document["data"]["services"] == [
+        {"name": "cache", "here": True, "otherHosts": [], "new": True},
+        {"name": "db", "here": False, "otherHosts": ["host2"], "new": False},
+        {"name": "web", "here": True, "otherHosts": [], "new": False},
+    ]
+    assert "lost its guard" in document["notices"][-1]
+    run(near, "weave place web")
+    assert "could not be found" in refuse(near, _COMMANDS_THAT_MUST_FAIL[0])
+    write(near, "compose.yaml", updated)  # the next version drops that service again
+    run(near, f"weave place web && {_UP}")
+    assert "Wrote" not in run(near, "weave place web")
     assert read(near) == "original"
-    run(near, _UPDATE)
+
+
+def check_move(near: LabHost, far: LabHost) -> None:
+    """Follow the guide. The old host keeps its volume."""
+    assert "its container on this host has data" in refuse(far, "weave place --none")
+    run(far, "docker compose stop db")
+    volume = "docker run --rm -i --net=none -v placement_data:/data busybox"
+    near.run(f"{volume} sh -c 'cat >/data/value'", stdin=far.run(f"{volume} cat /data/value"))
+    run(far, f"weave place --force --none && {_UP}")
+    run(near, f"weave place --force web db && {_UP}")
+    assert read(near) == "original"
+    assert "placement-db-1" not in far.run("docker ps -a")
+    assert far.run(f"{volume} cat /data/value") == "original"
+
+
+def test_overrides_that_were_written_by_hand(pair: Pair) -> None:
+    """Doctor warns of their faults, which are also the control for the command. It then takes them over."""
+    near, far = pair
+    for host, other in ((far, "web"), (near, "db")):
+        write(host, _OVERRIDE, _BY_HAND % other)
+        run(host, _UP)
+    store(far, "original")
+    wait_for_copies(near, "db", 1)
+    run(near, "docker compose -f compose.yaml up -d db")
+    assert diagnose(near) == {"containers.stray-copy": "warning", "dns.project": "warning"}
+    run(near, "docker compose -f compose.yaml up -d --force-recreate web")
     assert read(near) == "empty"
 
-
-def check_doctor(near: LabHost, far: LabHost) -> None:
-    """Both hosts now run `db`, and also `web`, which has no data."""
-    run(far, "docker compose up -d --scale web=1")
-
-    def count_records() -> int:
-        return sum(row.get("Project") == "placement" for row in report(near)["DNS"]["Containers"])
-
-    until(lambda: count_records() == 4, 30, "this host knows the containers of both")
-    note = "note: service db of project placement {} (placement-db-1), and also runs on host2"
-    assert list_notes(near) == [note.format("runs here")]
-    run(near, "docker compose stop db")
-    assert list_notes(near) == [note.format("would start here at a boot")]
-
-
-def check_move(near: LabHost) -> None:
-    """The override moves `db` away from the host of `web`, which is also doctor's fix."""
-    run(near, "docker compose start db")
-    store(near, "outdated")
-    assert read(near) == "outdated"
-    write(near, _OVERRIDE, _OVERRIDES[0])
-    run(near, "docker compose up -d")
-    assert "placement-db-1" not in near.run("docker ps -a")
+    run(near, f"weave place --force web && {_UP}")  # doctor's fix
     assert read(near) == "original"
-    assert (
-        near.run("docker run --rm --net=none -v placement_data:/data busybox cat /data/value") == "outdated"
-    )
+    assert "name: shop" in run(near, f"cat {_OVERRIDE}")  # the other host is still on that network
+
+    run(far, f"cp -r . ../copy && cd ../copy && {_UP}")
+    wait_for_copies(far, "db", 2)
+    assert diagnose(far)["containers.copy-in-other-project"] == "warning"
+    run(far, "cd ../copy && docker compose down")
+    run(near, f"{_UP} --scale db=1")
+    wait_for_copies(near, "db", 2)
+    assert diagnose(near) == {"containers.second-copy": "note"}
+
+
+def test_internal_network_on_a_host_with_only_networks(spare_pair: Pair) -> None:
+    near, far = spare_pair
+    far.run("weave launch", timeout=180)
+    near.run("weave launch --wait --only-networks edge $HOST2", timeout=180)
+    for host in spare_pair:
+        compose_plugin.install(host)
+        write(host, "compose.yaml", _INTERNAL_PROJECT)
+    run(far, f"chown -R 1000:1000 . $DOCKER_CONFIG && {_AS_USER} weave place db && {_UP}")
+    store(far, "original")
+    assert far.sh("docker exec placement-db-1 ping -c1 -W1 $HOST2").status != 0
+
+    relaunch = refuse(near, "weave place web").split("'")[-2]
+    assert relaunch == "weave relaunch --only-networks edge,placement-back,placement"
+    near.run(relaunch, timeout=180)
+    until(lambda: "placement-back" in near.run("weave network ls"), 30, "this host knows the networks")
+    run(near, f"weave place web && {_UP}")
+    assert read(near) == "original"
+    assert read(near, "database") == "original"
+    until(lambda: far.run("docker exec placement-db-1 wget -qO- http://web/hostname"), 30, "db finds web")
+    assert diagnose(near) == diagnose(far) == {}
+
+    run(far, "docker compose down")
+    assert "its data is in data on this host" in refuse(far, "weave place web")
+    wait_for_copies(near, "db", 0)
+    far.run("weave stop", timeout=120)
+    until(lambda: len(report(near)["Router"]["Peers"]) == 1, 30, "the other host has left")
+    assert "may be on an absent host: host2" in refuse(near, "weave place web db")

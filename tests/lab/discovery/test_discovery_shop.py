@@ -44,8 +44,8 @@ def test_one_traefik_serves_the_replicas_of_three_hosts(lab: Lab, spare_trio: Ho
     front.run("weave network create shop")
     until(lambda: all("shop" in networks(host) for host in hosts), 30, "all hosts have the network")
     front.run("weave discovery enable --real-names shop")
-    start_services(hosts[1], "host2.yaml")
-    start_services(front, "host1.yaml")
+    start_services(hosts[1], "api db")
+    start_services(front, "api cache traefik", "host1.yaml")
     for command in re.findall(r"^host3\$ (.*)$", _PAGE, re.MULTILINE):
         hosts[2].run(f"cd /tmp/shop && {command}", timeout=180)
     wait_for_spread(front, [find_container(host, "api") for host in hosts])

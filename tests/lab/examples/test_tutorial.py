@@ -79,7 +79,7 @@ def _follow_host_down_guide(
     hosts: tuple[LabHost, LabHost], shells: dict[str, Terminal], terminals: ExitStack
 ) -> None:
     host1, host2 = hosts
-    move, check_moved, move_back, check_back = read_steps(
+    place, move, check_moved, place_back, move_back, check_back = read_steps(
         "## Move", "## What", path="docs/guides/host-down.md"
     )
 
@@ -92,10 +92,8 @@ def _follow_host_down_guide(
         return output
 
     old = address(host2, "shop-db-1")
-    override = host1.outside("/var/lib/tutorial/docs/examples/shop/compose.override.yaml")
-    placement = override.read_text()
     host2.power_off()
-    override.write_text(re.sub(r"(?m)^  db: .*\n", "", placement))
+    follow(place)
     follow(move)
     new = address(host1, "shop-db-1")
     until(lambda: f"db={new} " in follow(check_moved), 60, "the shop uses the new database")
@@ -107,7 +105,7 @@ def _follow_host_down_guide(
     until(lambda: resolves(host2, "shop-api-1", "db") == old, 60, "host2 uses its own database")
     assert resolves(host1, "shop-api-1", "db") == new
 
-    override.write_text(placement)
+    follow(place_back)
     follow(move_back)
     until(lambda: resolves(host1, "shop-api-1", "db") == old, 20, "the name leads to host2")
     until(lambda: f"db={old} " in follow(check_back), 60, "the shop uses the old database")

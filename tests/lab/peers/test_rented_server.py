@@ -46,7 +46,7 @@ def follow(steps: list[tuple[str, str]], hosts: dict[str, LabHost], **values: st
         command = re.sub("[A-Z_]+", lambda match: values.get(match[0], match[0]), text)
         if command == "systemctl restart docker":
             host.restart_engine()
-        elif command.startswith(("docker compose", "cp -i")):
+        elif command.startswith(("docker compose", "cp -i", "weave place")):
             host.run(f"cd /var/lib/shop && {command}", timeout=240)
         else:
             output = host.run(output if "weave1_" in command else command, timeout=240)

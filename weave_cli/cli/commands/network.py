@@ -61,7 +61,7 @@ def create(
     """
     from weave_cli.cli.commands import network_actions
 
-    network_actions.create(
+    created = network_actions.create(
         name=name,
         subnet=subnet,
         ip_range=ip_range,
@@ -70,6 +70,7 @@ def create(
         isolate_containers=isolate_containers,
         opt=opt,
     )
+    network_actions.show_created(created)
 
 
 @network.subcommand("ls")

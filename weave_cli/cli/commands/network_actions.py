@@ -71,7 +71,7 @@ def create(
     internal: bool,
     isolate_containers: bool,
     opt: tuple[str, ...],
-) -> None:
+) -> NetworkEntry:
     check_not_reserved(name)
     by_family = {6 if is_ipv6(cidr) else 4: cidr for cidr in subnet}  # the last one wins
     if ipv6 or 6 in by_family:
@@ -86,7 +86,7 @@ def create(
     if isolate_containers:
         opt = (*opt, f"{ISOLATED_OPTION}={ISOLATE_CONTAINERS}")
     options = dict(option.split("=", 1) for option in with_default_multicast(opt))
-    _create(name, NetworkRequest(subnet=by_family.get(4, ""), options=options, is_internal=internal))
+    return _create(name, NetworkRequest(subnet=by_family.get(4, ""), options=options, is_internal=internal))
 
 
 def list_networks(*, names: tuple[str, ...]) -> None:
@@ -137,7 +137,7 @@ def _check_options(options: Sequence[str], *, isolate_containers: bool, has_ip_r
     parse_config(GLOBAL_DRIVER, network_id="new", options=values)
 
 
-def _create(name: str, request: NetworkRequest) -> None:
+def _create(name: str, request: NetworkRequest) -> NetworkEntry:
     """Create the network on all hosts, and wait until the local Docker has it."""
     with docker_session() as (docker, settings, progress):
         if read_engine_facts(docker).has_cluster_store:
@@ -172,6 +172,10 @@ def _create(name: str, request: NetworkRequest) -> None:
             f" their subnets {created.definition.subnet} and {default_subnet} overlap.\n"
             f"{reason or 'Without --subnet, it gets one that does not overlap.'}"
         )
+    return created
+
+
+def show_created(created: NetworkEntry) -> None:
     text = "".join(f"{cidr}\n" for cidr in _list_subnets(created))
     get_output().emit("Networks", {"networks": [created.as_data()]}, text=text)
 

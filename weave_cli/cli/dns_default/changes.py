@@ -94,7 +94,7 @@ def plan_enable(
     if chosen is None and record is not None:
         chosen = _find_chosen(state.configured, record, former_servers)
     ours = {address, *(record.servers[:1] if record else ())}
-    fallbacks = _choose_fallbacks((former_servers or host_servers) if chosen is None else chosen, ours)
+    fallbacks = choose_fallbacks((former_servers or host_servers) if chosen is None else chosen, ours)
     servers = [address, *fallbacks]
     if state.flags:
         raise HostError(
@@ -268,7 +268,7 @@ def _find_chosen(listed: list[str], record: files.Record, former: list[str]) -> 
     return None if record.chosen is None and edited == former else edited
 
 
-def _choose_fallbacks(servers: Iterable[str], ours: set[str]) -> list[str]:
+def choose_fallbacks(servers: Iterable[str], ours: set[str]) -> list[str]:
     """Choose the name servers that containers use if weaveDNS does not respond.
 
     IPv4 servers come first, because most containers have no IPv6.

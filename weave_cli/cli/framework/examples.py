@@ -48,6 +48,11 @@ EXAMPLES: Final[Mapping[str, tuple[tuple[str, str], ...]]] = {
     "ps": (("weave ps weave:expose db", "show addresses of this host and of container db"),),
     "start": (("weave start 10.2.1.1/24 db", "with this address"),),
     "restart": (("weave restart db", "keep the addresses of container db"),),
+    "place": (
+        ("weave place web cache && docker compose up -d", "run these two services here, and no others"),
+        ("weave place --dry-run db", "show the changes to the files"),
+        ("weave place", "show where the services run"),
+    ),
     "network": (
         ("weave network create shop", "then use 'docker run --net=shop' on any host"),
         ("weave network create --subnet 10.33.0.0/16 --internal db", "without access to the outside"),

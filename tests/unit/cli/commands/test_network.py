@@ -188,6 +188,7 @@ def test_help_accepts_a_subcommand(capsys: Output) -> None:
 )
 def test_options_may_precede_the_subcommand(mocker, line):
     create = mocker.patch("weave_cli.cli.commands.network_actions._create")
+    mocker.patch("weave_cli.cli.commands.network_actions.show_created")
     assert root.run(["--local", "network", *line.split()]) == 0
     options = {"works.weave.multicast-fallback": "true"}
     request = NetworkRequest(subnet="10.1.0.0/24", options=options, is_internal=True)

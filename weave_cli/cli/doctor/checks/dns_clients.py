@@ -50,6 +50,8 @@ class Client(NamedTuple):
     """The short name of a container on another host that it is to connect to, but cannot resolve."""
     limit_warning: Finding | None = None
     """The warning about a name that it is to connect to, but that `--only-networks` keeps from resolving."""
+    unresolved_service: str | None = None
+    """A service of its Compose project that runs only on other hosts, and that it cannot resolve."""
 
 
 def read_client(
@@ -149,6 +151,8 @@ class ClientSurvey:
         if self._address in servers and not client.is_internal:
             probe = partial(find_route_problem, self._address, self._dns["Domain"])
             client = client._replace(route_problem=call_in_namespace(pid, probe))
+        name = _find_unresolved(self._pick_remote_service(details), details, pid, asks_lan=False)
+        client = client._replace(unresolved_service=name)
         if self._limit:
             return client._replace(limit_warning=self._check_limit(self._limit, client, details, pid))
         if client.is_internal or not {self._address, *client.network_servers}.isdisjoint(servers):
@@ -184,6 +188,17 @@ class ClientSurvey:
         if self._address in servers:
             return ""
         return f"$(weave dns-args), or 'dns: {self._address}' in its Compose file"
+
+    def _pick_remote_service(self, details: Facts) -> list[str]:
+        """Return one of the project's services on other hosts; more would only add timeouts.
+
+        A container with other name servers of its own is meant to do without them.
+        """
+        if self._address not in (details["HostConfig"].get("Dns") or [self._address]):
+            return []
+        remote = short_names.list_remote_names(details["Id"], self._known, self._local, ())
+        services = (record.service.lower() for record in self._known)
+        return sorted(filter(remote.get, services))[:1]
 
     def _list_short_names(self, details: Facts) -> set[str]:
         """Return the names of other hosts' containers that this one uses as hosts."""

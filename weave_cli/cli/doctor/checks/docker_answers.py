@@ -12,11 +12,13 @@ from typing import Final
 
 from weave_cli.attach.records import NameScope, list_name_scopes, read_project
 from weave_cli.cli.doctor.checks.blocked_names import find_blocked_names
+from weave_cli.cli.doctor.checks.doubled_services import explain_double, find_doubles
 from weave_cli.cli.doctor.checks.hidden_services import find_hidden_services
 from weave_cli.cli.doctor.checks.leftover_services import check_leftover_services
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding
 from weave_cli.engine.facts import RunningContainer
+from weave_cli.engine.lookup import list_container_rows
 from weave_cli.host.netlink.netns import call_in_namespace
 from weave_cli.net.addresses import parse_address
 from weave_cli.net.roles import Role
@@ -34,13 +36,23 @@ def check_docker_answers(context: CheckContext, containers: Sequence[RunningCont
     local = [_describe(container, scopes) for container in containers]
     dns = read_names(context.report) if context.report else None
     known = [*local, *map(parse_record, dns.get("Containers", ()) if dns else ())]
+    doubles = find_doubles(list_container_rows(context.docker), _list_records(context))
+    yield from (explain_double(*pair) for pair in doubles)
+    # No advice may lead a client to one of those copies, because it may be empty.
+    doubled = {record.id for pair in doubles for record in pair}
+    unique = [record for record in known if record.id not in doubled]
     for container, client in zip(containers, local, strict=True):
         resolve = cache(partial(_resolve, container.pid))
         if has_spokes:
             yield from find_blocked_names(client, local, known, resolve)
         if any(endpoint.network_id in scopes for endpoint in container.endpoints):
-            yield from find_hidden_services(client, local, known, resolve)
+            yield from find_hidden_services(client, local, unique, resolve)
     yield from check_leftover_services(context)
+
+
+def _list_records(context: CheckContext) -> list[ContainerRecord]:
+    dns = context.report.get("DNS") if context.report else None
+    return list(map(parse_record, dns.get("Containers", ()) if dns else ()))
 
 
 def _describe(container: RunningContainer, scopes: Mapping[str, NameScope]) -> ContainerRecord:

@@ -185,6 +185,17 @@ def check_clients(
         if client.limit_warning:
             yield client.limit_warning
             continue
+        if client.unresolved_service and not (client.unresolved_name or client.route_problem):
+            yield warning(
+                "dns.project",
+                f"container {client.name} cannot resolve the service {client.unresolved_service}",
+                why="that service of its Compose project runs on another host",
+                fix=advise(
+                    "In the project's directory, run 'weave place' with the services of this host, and then"
+                    " 'docker compose up -d'."
+                ),
+            )
+            continue
         servers = client.servers or defaults
         uses_network_server = not set(servers).isdisjoint(client.network_servers)
         if client.is_internal:

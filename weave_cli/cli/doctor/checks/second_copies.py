@@ -1,17 +1,19 @@
-"""Finds Compose services that keep data on this host, and also run on another one.
+"""Finds Compose services that keep data on this host, and of which a second copy runs.
 
-Intended replicas with a volume look the same, so this is only a note.
+Two copies on one network, in one project, may be intended replicas, so they get only a note.
 """
 
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from glob import glob
+from typing import Final
 
 from weave_cli.attach.records import map_shared_network_ids
 from weave_cli.base.fixes import advise
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Finding, note
+from weave_cli.cli.doctor.findings import Finding, note, warning
 from weave_cli.engine.facts import Facts, has_restart_policy, read_networks
 from weave_cli.engine.failed_starts import failed_without_plugin
 from weave_cli.engine.lookup import inspect_rows, list_container_rows
@@ -20,20 +22,47 @@ from weave_cli.router_api.container_records import parse_record
 from weave_cli.router_api.discovery import ONEOFF_LABEL, PROJECT_LABEL, SERVICE_LABEL
 from weave_cli.router_api.report.reports import Report
 
+_FILES_LABEL: Final = "com.docker.compose.project.config_files"
+FIND_DATA: Final = "Find out which copy has your data; the newer one has usually started empty."
+
 
 def check_second_copies(context: CheckContext) -> Iterator[Finding]:
     if context.report is None or "DNS" not in context.report:
         return
-    client = context.docker
+    client, report = context.docker, context.report
     shared = map_shared_network_ids(client)
     labels = [PROJECT_LABEL, SERVICE_LABEL, f"{ONEOFF_LABEL}=False"]
-    for row in list_container_rows(client, all=True, filters={"label": labels}):
+    rows = list_container_rows(client, all=True, filters={"label": labels})
+    for row in filter(keeps_data, rows):
         project, service = row["Labels"][PROJECT_LABEL], row["Labels"][SERVICE_LABEL]
         networks = {shared[name] for name in read_networks(row) if name in shared}
-        if hosts := list_other_hosts(context.report, project, service, networks):
+        left = _list_left_networks(row, rows, shared)
+        strays = list_other_hosts(report, project, service, left)
+        if hosts := strays or list_other_hosts(report, project, service, networks):
             for details in inspect_rows(client, [row]).details:
-                if _keeps_data(details) and (details["State"]["Running"] or _starts_at_boot(details)):
-                    yield _explain(details, project, service, hosts)
+                if details["State"]["Running"] or _starts_at_boot(details):
+                    yield _explain(details, project, service, hosts, is_stray=bool(strays))
+
+
+def list_compose_files(row: Facts) -> list[str]:
+    """Return the files from which Compose has created a container."""
+    return list(filter(None, row["Labels"].get(_FILES_LABEL, "").split(",")))
+
+
+def _list_left_networks(row: Facts, rows: Sequence[Facts], shared: Mapping[str, str]) -> set[str]:
+    """For a container on bridges only, return the shared networks on which its project belongs.
+
+    The project's name is no proof: two hosts may each have their own installation.
+    """
+    if not shared.keys().isdisjoint(read_networks(row)):
+        return set()
+    files = list_compose_files(row)
+    if len(files) == 1 and glob("*compose.override.y*ml", root_dir=os.path.dirname(files[0])):
+        return set(shared.values())  # Compose has skipped the override
+    project = row["Labels"][PROJECT_LABEL]
+    siblings = (other for other in rows if other["Labels"][PROJECT_LABEL] == project)
+    names = {project, *(name for other in siblings for name in read_networks(other))}
+    return {shared[name] for name in names if name in shared}
 
 
 def list_other_hosts(report: Report, project: str, service: str, networks: Collection[str]) -> list[str]:
@@ -51,14 +80,14 @@ def list_other_hosts(report: Report, project: str, service: str, networks: Colle
     return sorted(nicknames[origin] or origin for origin in origins if origin in nicknames)
 
 
-def _keeps_data(details: Facts) -> bool:
-    writable = (mount for mount in details.get("Mounts") or () if mount.get("RW"))
-    return any(mount["Type"] == "volume" or _is_directory_bind(mount) for mount in writable)
+def keeps_data(container: Facts) -> bool:
+    writable = (mount for mount in container.get("Mounts") or () if mount.get("RW"))
+    return any(is_data_mount(mount["Type"], mount.get("Source", "")) for mount in writable)
 
 
-def _is_directory_bind(mount: Facts) -> bool:
-    """A source that this user cannot see counts as a directory."""
-    return mount["Type"] == "bind" and (os.path.isdir(mount["Source"]) or not os.path.exists(mount["Source"]))
+def is_data_mount(kind: str, source: str) -> bool:
+    """Whether it is a volume or a directory. A source that this user cannot see counts as a directory."""
+    return kind == "volume" or (kind == "bind" and (os.path.isdir(source) or not os.path.exists(source)))
 
 
 def _starts_at_boot(details: Facts) -> bool:
@@ -69,16 +98,28 @@ def _starts_at_boot(details: Facts) -> bool:
     return details["State"]["Status"] == "exited" and policy.get("Name") == "always"
 
 
-def _explain(details: Facts, project: str, service: str, hosts: Collection[str]) -> Finding:
+def _explain(
+    details: Facts, project: str, service: str, hosts: Collection[str], *, is_stray: bool
+) -> Finding:
     state = "runs here" if details["State"]["Running"] else "would start here at a boot"
+    seen = (
+        f"service {service} of project {project} {state} ({details['Name'].removeprefix('/')}),"
+        f" and also runs on {', '.join(hosts)}"
+    )
+    removal = (
+        f"Where a copy is unwanted, run 'weave place --force' with the other services of that host, and then"
+        f" 'docker compose up -d'. That deletes the container of {service}, but not its volumes."
+    )
+    if is_stray:
+        return warning(
+            "containers.stray-copy",
+            seen,
+            why="this copy is on a local network, as after 'docker compose -f', and has its own data",
+            fix=advise(f"{FIND_DATA} {removal}"),
+        )
     return note(
         "containers.second-copy",
-        f"service {service} of project {project} {state} ({details['Name'].removeprefix('/')}),"
-        f" and also runs on {', '.join(hosts)}",
+        seen,
         why="each copy has its own data, and clients use the copy on their own host",
-        fix=advise(
-            "Unless these are intended replicas, find out which copy has your data. Where a copy is unwanted,"
-            f" give {service} 'deploy: {{replicas: 0}}' in compose.override.yaml, and run"
-            " 'docker compose up -d'. That deletes its container, but not its volumes."
-        ),
+        fix=advise(f"Unless these are intended replicas, find out which copy has your data. {removal}"),
     )

@@ -1,4 +1,4 @@
-"""Doctor notes a Compose service with data that also runs on another host, and nothing else."""
+"""Doctor names a Compose service with data that also runs on another host, and nothing else."""
 
 from unittest.mock import Mock
 
@@ -24,6 +24,8 @@ def check(mocker):
         project="shop",
         network="key:shop",
         names=("db",),
+        joined="shop",
+        shared="shop",
     ):
         details = {
             "Name": "/shop-db-1",
@@ -31,9 +33,9 @@ def check(mocker):
             "State": {"Status": status, "Running": status == "running", "Error": error},
             "HostConfig": {"RestartPolicy": {"Name": policy}},
             "Mounts": [mount],
-            "NetworkSettings": {"Networks": {"shop": {}}},
+            "NetworkSettings": {"Networks": {joined: {}}},
         }
-        mocker.patch.object(second_copies, "map_shared_network_ids", return_value={"shop": "key:shop"})
+        mocker.patch.object(second_copies, "map_shared_network_ids", return_value={shared: "key:shop"})
         mocker.patch.object(second_copies, "list_container_rows", return_value=[details])
         mocker.patch.object(second_copies, "inspect_rows", return_value=Mock(details=[details]))
         endpoint = EndpointRecord(network, "shop", (1,), names)
@@ -75,6 +77,7 @@ def test_a_second_copy_is_a_note_without_a_command(check, case):
         {"mount": {**_VOLUME, "RW": False}},
         {"mount": {"Type": "tmpfs", "Source": "", "RW": True}},
         {"mount": {"Type": "bind", "Source": "/dev/null", "RW": True}},
+        {"joined": "shop_default", "shared": "edge"},  # a separate installation
         {"origin": "near"},
         {"origin": "absent"},
         {"project": "blog"},
@@ -85,3 +88,9 @@ def test_a_second_copy_is_a_note_without_a_command(check, case):
 )
 def test_other_containers_are_not_noted(check, case):
     assert check(**case) == []
+
+
+def test_a_copy_on_a_bridge_is_a_warning(check):
+    (finding,) = check(joined="shop_default")
+    assert finding.verdict is Verdict.WARNING
+    assert not finding.fix.commands

@@ -1,0 +1,1 @@
+"""`weave place`, which spreads a Compose project over several hosts."""

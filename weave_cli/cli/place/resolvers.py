@@ -1,0 +1,109 @@
+"""The settings with which a service resolves the services of other hosts."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+from weave_cli.attach.dns import get_dns_address
+from weave_cli.base.errors import HostError
+from weave_cli.base.settings import Settings
+from weave_cli.cli.dns_default.changes import choose_fallbacks
+from weave_cli.cli.dns_default.resolver_options import has_ndots
+from weave_cli.cli.dns_default.state import read_docker_dns
+from weave_cli.cli.place.compose import Config
+from weave_cli.cli.place.project import ProjectError
+from weave_cli.host.system.host_resolver import list_name_servers, list_resolver_options, list_search_domains
+from weave_cli.net.search_domains import is_searchable
+from weave_cli.router_api.report.reports import Report
+
+
+class HostResolver(NamedTuple):
+    address: str
+    """That of weaveDNS."""
+    domain: str
+    fallbacks: Sequence[str]
+    search: Sequence[str]
+    options: Sequence[str]
+    is_limited: bool
+    """The host has `--only-networks`, so only full names lead to other hosts."""
+
+
+class Zone(NamedTuple):
+    """The names on a weave network."""
+
+    network: str
+    is_own: bool
+    """It belongs to the project. The containers of an external network must not hide the project's."""
+    server: str = ""
+    """The address of weaveDNS inside the network."""
+    is_internal: bool = False
+
+
+def read_resolver(report: Report, settings: Settings) -> HostResolver:
+    address, dns = get_dns_address(settings), report["DNS"]
+    servers: Sequence[str] = ()
+    options: Sequence[str] = ()
+    with suppress(HostError):  # only root may be able to read Docker's configuration
+        docker = read_docker_dns(settings)
+        servers, options = docker.servers, docker.options
+    if servers and address not in servers and not set(servers).intersection(dns["Upstream"]):
+        raise ProjectError(
+            f"Docker gives containers the name server {servers[0]}, which weaveDNS would bypass",
+            hint="Run 'weave dns-default enable', so that weaveDNS forwards to it.",
+        )
+    return HostResolver(
+        address,
+        dns["Domain"].strip("."),
+        choose_fallbacks(servers or list_name_servers(), {address}),
+        list(filter(is_searchable, list_search_domains())),
+        options or list_resolver_options(),
+        is_limited="OnlyNetworks" in report,
+    )
+
+
+def plan_names(
+    name: str,
+    services: Mapping[str, Config],
+    away: Collection[str],
+    zones: Mapping[str, Zone],
+    host: HostResolver,
+) -> dict[str, list[str]]:
+    """Return a service's new lists. away: the services that it must find on other hosts. zones: by key."""
+    service = services[name]
+    joined = {key: zones[key] for key in service.get("networks", ()) if key in zones}
+    if not joined:
+        return {}
+    # New search domains also make Compose recreate a stopped container, which would keep its old network.
+    search = [f"{zone.network}.{host.domain}" for zone in joined.values() if zone.is_own]
+    lists = {"dns_search": [*search, *service.get("dns_search", host.search)]} if search else {}
+    own = service.get("dns", [])
+    inner = [zone for zone in zones.values() if zone.server in own]
+    if all(key in joined and joined[key].is_internal for key in service["networks"]):
+        lists["dns"] = [_choose_internal(name, [services[other] for other in away], joined).server, *own]
+    elif not own or host.address in own or any(zone.is_internal for zone in inner):
+        lists["dns"] = [host.address, *(own or host.fallbacks)]
+    elif not inner and (needed := [other for other in service.get("depends_on", ()) if other in away]):
+        raise ProjectError(
+            f"service {name} has its own dns, which cannot resolve {needed[0]} on another host",
+            hint=f"Place both on one host. Or add {host.address} to its dns: weaveDNS then answers first, and"
+            " sends public names to the host's name servers.",
+        )
+    if host.is_limited and not has_ndots(options := service.get("dns_opt", host.options)):
+        lists["dns_opt"] = [*options, "ndots:1"]  # with Docker's ndots:0, musl ignores search domains
+    if links := [link for link in service.get("links", ()) if ":" in link and link.partition(":")[0] in away]:
+        lists["external_links"] = [*service.get("external_links", ()), *links]
+    return {key: list(dict.fromkeys(values)) for key, values in lists.items()}
+
+
+def _choose_internal(name: str, away: Sequence[Config], joined: Mapping[str, Zone]) -> Zone:
+    """An internal network's server knows only that network, and its "no such name" is final."""
+    needed = [networks for other in away if (networks := joined.keys() & other.get("networks", ()))]
+    for key, zone in joined.items():
+        if all(key in networks for networks in needed):
+            return zone
+    raise ProjectError(
+        f"service {name} is only on internal networks, and finds other hosts on just one",
+        hint="Place more of the services on those networks here.",
+    )
