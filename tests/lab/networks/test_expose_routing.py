@@ -108,8 +108,8 @@ def site(lab, three_hosts):
         three_hosts[2].replace()
 
 
-def check_traffic_first(site, open_network):
-    """Flows that the host has tracked while the network was closed recover with the same ports."""
+def check_traffic_first(site, open_network, *, is_forwarded):
+    """Flows that began while the network was closed recover with the same ports."""
     site.set_policy("ACCEPT")
     with ExitStack() as stack:
         flows = [
@@ -121,7 +121,10 @@ def check_traffic_first(site, open_network):
                 assert not echo(*flow)
                 return f"dport={flow[2][1]} " in site.host.run("cat /proc/net/nf_conntrack")
 
-            until(is_tracked, 20, "the host has forwarded the flow")
+            if is_forwarded:
+                until(is_tracked, 20, "the host has forwarded the flow")
+            else:
+                assert not is_tracked(), "the flow must not take the default route"
         site.set_policy("DROP")
         open_network()
         for flow in flows:
@@ -175,7 +178,7 @@ def check_routes(site):
 @pytest.mark.night
 def test_an_exposed_network_behaves_like_a_routed_bridge(site):
     host = site.host
-    check_traffic_first(site, partial(host.run, EXPOSE))
+    check_traffic_first(site, partial(host.run, EXPOSE), is_forwarded=False)
     for client in (site.client, Namespace.of(host)):
         for family in FAMILIES:
             site.compare(client, ALL, family)
@@ -186,7 +189,7 @@ def test_an_exposed_network_behaves_like_a_routed_bridge(site):
 
     host.run(f"ip route add 10.0.0.0/8 via {site.lan[4](254)} && docker stop weave")
     host.run("iptables -w -t mangle -F && ip6tables -w -t mangle -F")
-    check_traffic_first(site, site.start_router)
+    check_traffic_first(site, site.start_router, is_forwarded=True)
     assert read_exposure(host, "shop")["Error"] == ""
     check_routes(site)
 

@@ -72,7 +72,9 @@ def ensure_rules_without_router(facts: FirewallFacts) -> None:
 
 def plan_chains(facts: FirewallFacts) -> tuple[Chain, ...]:
     """Return the IPv4 chains that `ensure_rules` would create on this host."""
-    return wanted_chains(_with_host_state(facts, find_backend(), ipv6=False))
+    backend = find_backend()
+    facts = replace(facts, network_subnets=read_network_subnets(list_rules(backend)))
+    return wanted_chains(_with_host_state(facts, backend, ipv6=False))
 
 
 def find_repairs(facts: FirewallFacts, backend: str, *, ipv6: bool = False) -> list[str]:
