@@ -15,8 +15,9 @@ from tests.lab.isolation_probes import Namespace
 from tests.lab.networks.routed_traffic import Path, send_udp, transfer
 from weave_cli.base.names import IPV6_OPTION
 from weave_cli.host.firewall.facts import FirewallFacts
-from weave_cli.host.firewall.iptables import find_backend
+from weave_cli.host.firewall.iptables import find_backend, for_ipv6, list_rules
 from weave_cli.host.firewall.own_rules import ensure_rules_without_router, find_repairs, read_exposures
+from weave_cli.host.firewall.recorded_facts import with_router_facts
 from weave_cli.host.network import tear_down
 
 _SUBNETS = ("10.48.8.0/24", "fd00:48::/64")
@@ -56,9 +57,10 @@ def assert_rules_are_recovered(host: Host) -> None:
     """Doctor and the commands know the router's settings only from its rules."""
 
     def check() -> None:
-        facts = FirewallFacts(exposures=read_exposures())
+        backend, facts = find_backend(), FirewallFacts(exposures=read_exposures())
+        expected = with_router_facts(facts, list_rules(backend), list_rules(for_ipv6(backend)))
         for ipv6 in (False, True):
-            repairs = find_repairs(facts, find_backend(), ipv6=ipv6)
+            repairs = find_repairs(expected, backend, ipv6=ipv6)
             assert not [line for line in repairs if "ADMITTED" in line or "STRAY" in line]
         ensure_rules_without_router(facts)
 
