@@ -11,6 +11,9 @@ from typing import Final
 
 #: The endpoint option that makes a container a hub.
 HUB_OPTION: Final = "works.weave.hub"
+#: A fixed MAC address that starts like this does too, because Compose before 2.27.1 has no endpoint options.
+#: The last three bytes spell "hub", so no address has them by chance.
+HUB_MAC_PREFIX: Final = "02:68:75:62:"
 
 #: The first byte of a spoke's MAC address. It lacks the "locally administered" bit, which all other addresses
 #: that weave or Docker generate have, so neither a hub nor a host gets it by chance. A physical device can,

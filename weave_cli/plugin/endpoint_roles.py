@@ -9,7 +9,7 @@ from weave_cli.base.errors import UsageError
 from weave_cli.base.names import make_local_mac
 from weave_cli.net.network_config import TRUE_VALUES
 from weave_cli.net.networks import FALSE_VALUES
-from weave_cli.net.roles import HUB_OPTION, SPOKE_MAC_PREFIX, Role, read_role
+from weave_cli.net.roles import HUB_MAC_PREFIX, HUB_OPTION, SPOKE_MAC_PREFIX, Role, read_role
 from weave_cli.plugin.protocol import CreateEndpointRequest
 
 #: The second one catches the domain in its usual order.
@@ -27,12 +27,13 @@ def choose_role(request: CreateEndpointRequest) -> Role:
                 f"unknown endpoint option {option!r:.80}",
                 hint=f"To make the container a hub, use {HUB_OPTION}=true.",
             )
-    value = request.options.get(HUB_OPTION, "false")
+    mac = request.mac or request.option_mac or ""
+    value = request.options.get(HUB_OPTION, "true" if mac.lower().startswith(HUB_MAC_PREFIX) else "false")
     # An empty value may come from an unset variable in a Compose file, so it must not mean true.
     if value not in TRUE_VALUES | FALSE_VALUES:
         raise UsageError(f"invalid value of option {HUB_OPTION}: {value!r:.80}", hint="Use true or false.")
     role = Role.HUB if value in TRUE_VALUES else Role.SPOKE
-    if mac := request.mac or request.option_mac:
+    if mac:
         _check_fixed_mac(mac, role)
     return role
 

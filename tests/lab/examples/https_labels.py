@@ -3,19 +3,18 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Mapping
 from typing import Final
 
 from tests.lab.checks import until
 from tests.lab.discovery.traefik import start_site
 from tests.lab.doctor.diagnosis import find_fix
-from tests.lab.examples.https_project import GUIDE, in_project
+from tests.lab.examples.https_project import in_project
 from tests.lab.examples.internet import Internet
 from tests.lab.hosts import LabHost
 
 #: Each is a router, and the first part of a public DNS name.
-SITES: Final = ("protected", "tls", "resolver", "entrypoint", "file")
+SITES: Final = ("protected", "tls", "resolver", "file")
 
 _DIRECTORY: Final = "/var/lib/wiki"
 _PAGE: Final = "wiki"
@@ -26,24 +25,25 @@ _LABELS: Final = {
     "enable": "true",
     _PORT_LABEL: "8000",
     **{f"http.routers.{site}.rule": f"Host(`{site}.example.com`)" for site in SITES},
-    # The rule is so long that Compose 5 would wrap it in YAML.
-    "http.routers.lan.rule": " || ".join([*["Host(`notes.home.lan`)"] * 6, f"Host(`{_LAN_NAME}`)"]),
+    **{f"http.routers.{site}.entrypoints": "public" for site in SITES},
+    # Routers for the LAN, with the usual entry points or none.
+    **{f"http.routers.lan-{name}.rule": f"Host(`{_LAN_NAME}`)" for name in ("default", "web", "websecure")},
+    **{f"http.routers.lan-{name}.entrypoints": name for name in ("web", "websecure")},
     "http.routers.protected.middlewares": "wiki-login",
     "http.middlewares.wiki-login.forwardauth.address": "http://login:8000/",
     "http.routers.tls.tls": "true",
     "http.routers.resolver.tls.certresolver": "other",
-    "http.routers.entrypoint.entrypoints": "https",
     "http.routers.file.middlewares": "auth@file",
     "tcp.routers.wiki.rule": "HostSNI(`*`)",
+    "tcp.routers.wiki-web.rule": "HostSNI(`*`)",
+    "tcp.routers.wiki-web.entrypoints": "web,websecure",
     "tcp.services.wiki.loadbalancer.server.port": "8000",
 }
 #: What the guide advises for those labels.
 _CORRECTIONS: Final = {
     "docker.network": "wiki_default",
-    "http.routers.lan.entrypoints": "lan",
     "http.routers.tls.tls.certresolver": "letsencrypt",
     "http.routers.resolver.tls.certresolver": "letsencrypt",
-    "http.routers.entrypoint.entrypoints": "websecure",
     "http.routers.file.middlewares": "wiki-login",
 }
 
@@ -57,22 +57,18 @@ def check_real_project(internet: Internet, server: LabHost, home: LabHost) -> No
 
     _write_project(home)
     _write_override(home, {}, "wiki")
-    (list_routers,) = re.findall(r"^home\$ (docker compose config .+)$", GUIDE, re.MULTILINE)
-    assert _LAN_NAME in in_project(home, list_routers, _DIRECTORY)
     in_project(home, "docker compose up -d", _DIRECTORY)
-    until(lambda: visit_lan_name() == _PAGE, 60, "the router for the LAN is public, as the guide warns")
-    _check_tcp_router_leaves_port_80(internet)
     until(lambda: visit("protected", "-w '%{http_code}'") == "500", 180, "the login service is not on edge")
+    assert visit_lan_name() == _NOT_FOUND
+    _check_tcp_routers_stay_private(internet)
     for site in ("tls", "resolver"):
         assert "TRAEFIK DEFAULT CERT" in visit(site, "-k -w '%{certs}'")
-    for site in ("entrypoint", "file"):
-        assert visit(site, "-k") == _NOT_FOUND
+    assert visit("file", "-k") == _NOT_FOUND
 
     _write_override(home, _CORRECTIONS, "wiki", "login")
     in_project(home, "docker compose up -d", _DIRECTORY)
     for site in SITES:
         until(lambda site=site: visit(site) == _PAGE, 180, f"site {site} works with the guide's advice")
-    assert visit_lan_name() == _NOT_FOUND
 
     health_check = "http.services.wiki.loadbalancer.healthcheck.path=/"
     start_site(home, "replica", "--net=edge", f"{_PORT_LABEL}=8000", health_check, port=8000)
@@ -81,8 +77,8 @@ def check_real_project(internet: Internet, server: LabHost, home: LabHost) -> No
     in_project(home, "docker rm -f replica && docker compose down", _DIRECTORY)
 
 
-def _check_tcp_router_leaves_port_80(internet: Internet) -> None:
-    assert internet.visit("curl http://app.example.com:443") == _PAGE
+def _check_tcp_routers_stay_private(internet: Internet) -> None:
+    assert internet.visit("curl http://app.example.com:443") == _NOT_FOUND
     assert internet.visit("curl http://app.example.com") == "Moved Permanently"
 
 

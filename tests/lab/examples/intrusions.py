@@ -67,7 +67,7 @@ def intrude(server: LabHost, home: LabHost) -> None:
         timeout=120,
     )
     server.run(f"weave dns-add {_FALSE_ADDRESS} -h nas.weave.local")
-    _start(server, "intruder", "--net=name=edge,alias=updates.example.org")
+    _start(server, "intruder", "--net=name=edge,alias=updates.example.org,driver-opt=works.weave.hub=true")
     on_edge = address(server, "intruder")
     server.run("docker network connect weave intruder && docker network connect office intruder")
     wait_for_answer(home, "client", "intruder.edge.weave.local.", on_edge)

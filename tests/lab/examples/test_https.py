@@ -60,10 +60,13 @@ def test_a_server_publishes_a_site_at_home_and_reaches_nothing_else(
         check_sites(internet)
         https_variants.add_game_ports(server)
         check_sites(internet)
+        https_variants.check_ipv6_visitor(internet, server, home)
+        check_sites(internet)
         with ThreadPoolExecutor() as pool:
             upload = pool.submit(upload_slowly, internet, home)
             check_password_and_redirection(internet)
             check_broadcasts_stay_in_project(home)
+            check_other_project_is_blocked(home)
             check_second_project(internet, server, home)
             https_labels.check_real_project(internet, server, home)
             assert internet.count_accounts() == 1, "the restarted Traefik has kept its account"
@@ -78,7 +81,7 @@ def test_a_server_publishes_a_site_at_home_and_reaches_nothing_else(
             check_sites_return(internet, server, home)
         check_renewal_without_weave(internet, server)
         check_server_reaches_nothing_else(internet, server, home)
-        check_edge_with_isolation(internet, server, home)
+        check_new_edge(internet, server, home)
 
 
 def check_password_and_redirection(internet: Internet) -> None:
@@ -88,6 +91,11 @@ def check_password_and_redirection(internet: Internet) -> None:
     assert describe("https://admin.example.com") == "401"
     assert describe("-u alice:wrong https://admin.example.com") == "401"
     assert describe("http://admin.example.com") == "301 https://admin.example.com/"
+
+
+def check_other_project_is_blocked(home: LabHost) -> None:
+    other_project = home.sh("docker run --rm --init --net edge busybox wget -qO- photos-admin-1:8000")
+    assert "No route to host" in other_project.stderr
 
 
 def upload_slowly(internet: Internet, home: LabHost) -> str:
@@ -174,22 +182,23 @@ def check_server_reaches_nothing_else(internet: Internet, server: LabHost, home:
     check_database_stays_private(home)
 
 
-def check_edge_with_isolation(internet: Internet, server: LabHost, home: LabHost) -> None:
-    """With Traefik as a hub, the sites work after edge was created again with --isolate-containers."""
+def check_new_edge(internet: Internet, server: LabHost, home: LabHost) -> None:
+    """The sites work after edge was created again, also with the guide's line for Debian 13's Compose."""
     in_project(home, "docker rm -f client && docker compose down")
     in_project(server, "docker rm -f intruder && docker compose down")
     (create,) = re.findall(r"^server\$ (weave network create .+)$", GUIDE, re.MULTILINE)
-    created = server.sh(f"weave network rm edge && {create} --isolate-containers", timeout=120)
+    created = server.sh(f"weave network rm edge && {create} --subnet 10.60.4.0/24", timeout=120)
     warning = "WARNING: network edge was created again"
     assert warning in created.stderr
     assert warning in server.sh("weave discovery ls").stderr
     home.run("weave network wait edge", timeout=120)
     server.run(find_fix(server, "network edge was created again"))
     assert warning not in server.sh("weave discovery ls").stderr
-    replace_in_file(server, f"{PROJECT}/compose.yaml", "# driver_opts", "driver_opts")
+    compose_plugin.install(server, compose_plugin.DEBIAN_13)
+    (line,) = re.findall(r"`(mac_address: .+?)`", GUIDE)
+    replace_in_file(server, f"{PROJECT}/compose.yaml", 'driver_opts: {works.weave.hub: "true"}', line)
     for host in (server, home):
         in_project(host, "docker compose up -d")
     check_sites(internet)
     assert list_problems(server, "discovery") == []
-    other_project = home.sh("docker run --rm --init --net edge busybox wget -qO- photos-admin-1:8000")
-    assert "No route to host" in other_project.stderr
+    check_other_project_is_blocked(home)

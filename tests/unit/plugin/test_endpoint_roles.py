@@ -34,6 +34,7 @@ async def create(host: Host, options: dict[str, str], cidr: str = "10.32.0.1/12"
         ({HUB_OPTION: "false"}, Role.SPOKE),
         ({HUB_OPTION: "true"}, Role.HUB),
         ({MAC_OPTION: "EC:00:00:00:00:01"}, Role.SPOKE),
+        ({MAC_OPTION: "02:68:75:62:00:01"}, Role.HUB),
     ],
 )
 async def test_the_role_is_stored_in_the_mac_address(
@@ -54,6 +55,7 @@ async def test_the_role_is_stored_in_the_mac_address(
         ({HUB_OPTION: "yes"}, "invalid value"),
         ({HUB_OPTION: ""}, "invalid value"),
         ({MAC_OPTION: "02:00:00:00:00:01"}, "only a hub"),
+        ({MAC_OPTION: "02:68:75:62:00:01", HUB_OPTION: "false"}, "only a hub"),
         ({MAC_OPTION: "ec:00:00:00:00:01", HUB_OPTION: "1"}, "a hub cannot"),
     ],
 )

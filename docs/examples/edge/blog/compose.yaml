@@ -14,6 +14,7 @@ services:
     networks: [default, edge]
     labels:
       traefik.enable: "true"
+      traefik.http.routers.blog.entrypoints: public
       traefik.http.routers.blog.rule: Host(`blog.example.com`)
   db:
     <<: *service

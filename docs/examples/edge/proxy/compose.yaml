@@ -5,10 +5,12 @@ services:
     image: traefik:3.7
     restart: always
     cap_drop: [NET_RAW]
-    ports: ["8080:80"]
+    ports: ["0.0.0.0:8080:80"] # Docker would give each IPv6 visitor a private address
     volumes: ["/var/lib/weave-discovery/edge:/discovery:ro"]
     command:
-      - --entrypoints.web.address=:80
+      - --entrypoints.public.address=:80
+      - --entrypoints.unpublished.address=127.0.0.1:8000
+      - --entrypoints.unpublished.asdefault=true
       - --global.checknewversion=false
       - --providers.docker.endpoint=unix:///discovery/docker.sock
       - --providers.docker.exposedbydefault=false

@@ -14,6 +14,7 @@ services:
     networks: [default, edge]
     labels:
       traefik.enable: "true"
+      traefik.http.routers.shop.entrypoints: public
       traefik.http.routers.shop.rule: Host(`shop.example.com`)
   cart:
     <<: *service
@@ -21,6 +22,7 @@ services:
     networks: [default, edge]
     labels:
       traefik.enable: "true"
+      traefik.http.routers.cart.entrypoints: public
       traefik.http.routers.cart.rule: Host(`cart.example.com`)
   db:
     <<: *service

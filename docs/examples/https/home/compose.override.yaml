@@ -4,12 +4,14 @@ services:
     networks: [default, edge]
     labels:
       traefik.enable: "true"
+      traefik.http.routers.app.entrypoints: public
       traefik.http.routers.app.rule: Host(`app.example.com`)
       traefik.http.services.app.loadbalancer.server.port: "8000"
   admin:
     networks: [default, edge]
     labels:
       traefik.enable: "true"
+      traefik.http.routers.admin.entrypoints: public
       traefik.http.routers.admin.rule: Host(`admin.example.com`)
       traefik.http.services.admin.loadbalancer.server.port: "8000"
       traefik.http.routers.admin.middlewares: photos-login
