@@ -6,6 +6,7 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
+from pathlib import PurePosixPath
 from typing import Any, Final, NamedTuple
 
 from weave_cli.base.error_codes import Code, ExitStatus
@@ -222,9 +223,18 @@ def read_running(details: Facts | None) -> RunningContainer | None:
         stop_timeout_s=config.get("StopTimeout"),
         image=config.get("Image") or "",
         created=details.get("Created") or "",
-        exposed_ports=tuple(config.get("ExposedPorts") or ()),
+        exposed_ports=_read_exposed_ports(details),
         labels=labels,
     )
+
+
+def _read_exposed_ports(details: Facts) -> tuple[str, ...]:
+    """Docker before 29 keeps a port as the client wrote it, and Compose 2 omits the default protocol."""
+    ports = [
+        *(details["Config"].get("ExposedPorts") or ()),
+        *(details["HostConfig"].get("PortBindings") or ()),
+    ]
+    return tuple(dict.fromkeys(port.lower() if "/" in port else f"{port}/tcp" for port in ports))
 
 
 def _is_compose_hook(details: Facts) -> bool:
@@ -299,6 +309,11 @@ def read_row_name(row: Facts) -> str:
     A linked container also has names of the form `/PARENT/ALIAS`.
     """
     return next((name[1:] for name in row.get("Names") or () if name.count("/") == 1), "")
+
+
+def mounts_from(row: Facts, directory: str) -> bool:
+    sources = (PurePosixPath(mount.get("Source") or "") for mount in row.get("Mounts") or ())
+    return any(source.is_relative_to(directory) for source in sources)
 
 
 def read_endpoints(details: Facts) -> tuple[NetworkEndpoint, ...]:

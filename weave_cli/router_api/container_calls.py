@@ -79,7 +79,14 @@ def _read_containers(response: Response) -> list[ContainerRecord]:
 def _read_discovery(response: Response) -> list[DiscoveryStatus] | None:
     if response.status == 404:
         return None
-    defaults = {"realNames": False, "stoppedHosts": [], "conflicts": []}  # routers of 0.4.0 lack these keys
+    # Earlier routers lack these keys.
+    defaults = {
+        "realNames": False,
+        "stoppedHosts": [],
+        "conflicts": [],
+        "withheldLabels": [],
+        "olderHosts": [],
+    }
     networks = [defaults | row for row in responses.read_json(response)]
     for status in networks:  # routers before 0.10.0 name only a conflict's kind and containers
         status["conflicts"] = [{"definitions": []} | row for row in status["conflicts"]]

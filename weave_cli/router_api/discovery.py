@@ -17,9 +17,11 @@ SERVICE_LABEL: Final = "com.docker.compose.service"
 ONEOFF_LABEL: Final = "com.docker.compose.oneoff"
 #: Always shared. As prefixes, they would also match the paths in com.docker.compose.project.working_dir.
 COMPOSE_LABELS: Final = (PROJECT_LABEL, SERVICE_LABEL, ONEOFF_LABEL)
+#: Discovery adds it to every container.
+HOST_LABEL: Final = "works.weave.host"
 _MAX_PREFIXES: Final = 32
 
-#: Limits for the JSON of a container's details: with all labels, and with the shared ones.
+#: Limits for the JSON of a container's details: with all labels, and with the chosen ones.
 MAX_DETAILS_BYTES: Final = 128 << 10
 MAX_SHARED_BYTES: Final = 16 << 10
 
@@ -41,6 +43,8 @@ class ContainerDetails:
     """For a sidecar, the ID of the container whose network namespace it uses."""
     is_hook: bool = False
     """It runs a Compose hook, and is not listed: it may have its service's labels, but takes no requests."""
+    withheld: tuple[str, ...] | None = field(default=None, repr=False)
+    """In a listing, the names of the labels that were left out. None if the router does not tell."""
 
 
 class TraefikDefinition(TypedDict):
@@ -73,6 +77,8 @@ class DiscoveryStatus(TypedDict):
     realNames: bool
     stoppedHosts: list[str]
     conflicts: list[LabelConflict]
+    withheldLabels: list[str]
+    olderHosts: list[str]
 
 
 def format_details(details: ContainerDetails) -> dict[str, Any]:
@@ -83,6 +89,7 @@ def format_details(details: ContainerDetails) -> dict[str, Any]:
         "Labels": dict(details.labels),
         **({"NetworkOf": details.network_of} if details.network_of else {}),
         **({"Hook": True} if details.is_hook else {}),
+        **({} if details.withheld is None else {"Withheld": list(details.withheld)}),
     }
 
 
@@ -97,6 +104,7 @@ def parse_details(data: object) -> ContainerDetails:
             labels={name: value.text() for name, value in row["Labels"].table().items()},
             network_of=row.get("NetworkOf", "").text(),
             is_hook=row.get("Hook", False).boolean(),
+            withheld=row["Withheld"].texts() if "Withheld" in row.fields() else None,
         )
         if all(map(is_port, details.ports)):
             return details

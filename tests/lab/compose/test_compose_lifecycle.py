@@ -72,7 +72,7 @@ def test_paused_container_returns_before_its_next_check(joined_pair):
     with discovering(near, "shop", "--real-names"):
         far.run(f"{_COMPOSE} up -d --wait", timeout=120)
         far.run(f"{_COMPOSE} pause")
-        wait_for_status("Up (Paused)")
+        wait_for_status("Up")  # the only container of a service keeps its routes
         far.run(f"{_COMPOSE} unpause")
         wait_for_status("Up (healthy)")
         far.run("docker rmi $(docker commit blog-site-1) && docker cp blog-site-1:/checked - >/dev/null")

@@ -46,7 +46,7 @@ def test_site_follows_its_only_replica(lab, joined_pair):
         start_traefik(server, "traefik", directory("shop"), "--net=shop -p 8080:80")
         deploy(home, "first", healthcheck=_ONE_CHECK)
         wait_for_site(server, "first")
-        check_route_returns_after_a_pause(server, home)
+        check_route_stays_during_a_pause(server, home)
         deploy(home, "second")
         wait_for_site(server, "second")
 
@@ -63,11 +63,12 @@ def test_site_follows_its_only_replica(lab, joined_pair):
     server.run("docker rm -f traefik && docker rmi busybox:1.37")
 
 
-def check_route_returns_after_a_pause(server, home):
+def check_route_stays_during_a_pause(server, home):
     # A pause can fail while Docker starts a check.
     until(lambda: "sleep 1d" in home.run("docker top blog-site-1"), 60, "the second check has started")
     home.run("docker pause blog-site-1")
-    until(lambda: "404 page" in server.sh(f"{REQUEST} -m 2").stdout, 60, "Traefik drops the paused site")
+    until(lambda: list_containers(server, "shop")["blog-site-1"]["Status"] == "Up", 60, "the pause is known")
+    assert "timed out" in server.sh(f"{REQUEST} -S -m 3").stderr, "the request waits"
     home.run("docker unpause blog-site-1")
     wait_for_site(server, "first")
     assert home.run("docker inspect -f {{.State.Health.Status}} blog-site-1") == "unhealthy"

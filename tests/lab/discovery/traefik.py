@@ -28,6 +28,8 @@ def start_traefik(host: LabHost, name: str, sockets: str, options: str, *argumen
     if not host.run("docker images -q busybox:1.37"):
         shop_images.load(host, "busybox:1.37")  # it has the dynamic loader
     settings = re.findall(r"^ +- (--.*)$", _EXAMPLE, re.MULTILINE)
+    (entry_point,) = re.findall(r"(--entrypoints\.\w+)\.address=:80$", _EXAMPLE, re.MULTILINE)
+    settings.append(f"{entry_point}.asdefault=true")  # so that the sites need no label for it
     host.run(
         f"docker run -d --name {name} --restart=always -v {program}:/traefik:ro -v {sockets}:/discovery:ro"
         f" {options} busybox:1.37 /traefik {shlex.join([*settings, *arguments])}"

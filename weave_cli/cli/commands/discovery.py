@@ -34,7 +34,8 @@ def discovery() -> None:
 def enable(*, network: str, label_prefix: tuple[str, ...], real_names: bool | None) -> None:
     """Serve a network's containers on this host.
 
-    Prints the directory to mount. Compose's project, service and oneoff labels are always shared.
+    Prints the directory to mount. Compose's project, service and oneoff labels are always shared, and so
+    are short labels such as visibility=lan, unless their name suggests a secret.
     """
     from weave_cli.cli.commands import discovery_actions
 

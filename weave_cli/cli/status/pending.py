@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Final
 
 from weave_cli.attach.smaller_mtus import find_smaller_mtus
-from weave_cli.base.errors import WeaveError
+from weave_cli.base.errors import RouterError, WeaveError
 from weave_cli.base.secret_files import DamagedFileError
 from weave_cli.base.settings import Settings, host_root
 from weave_cli.base.unix_connection import has_listener
+from weave_cli.cli.doctor.checks.withheld_labels import check_withheld_labels
 from weave_cli.deploy import services
 from weave_cli.deploy.host_config import read_config
 from weave_cli.deploy.managed_plugin import find_ours
 from weave_cli.deploy.plugin_sockets import is_swarm_plugin_listening
 from weave_cli.engine.client import docker_api, open_docker
 from weave_cli.lifecycle.pending import read_pending
+from weave_cli.router_api.container_calls import list_discovery
+from weave_cli.router_api.sync import RouterClient
 
 #: Status must also work while Docker hangs or starts.
 _TIMEOUT_S: Final = 1.0
@@ -39,6 +43,10 @@ def describe_pending(settings: Settings) -> list[str] | None:
         # The managed plugin has no liveness file, because it cannot write to the host's /run.
         if (plugin := find_ours(client)) and plugin.is_enabled and not is_swarm_plugin_listening():
             messages.append("the swarm plugin does not respond; see 'weave doctor'")
+        with suppress(RouterError):  # the report tells whether the router responds
+            router = RouterClient(settings.http_address, timeout_s=_TIMEOUT_S)
+            findings = check_withheld_labels(client, router.send(list_discovery()) or [])
+            messages += [f"{finding.message}; see 'weave doctor'" for finding in findings]
         return messages
     except DamagedFileError as error:
         return [error.message]

@@ -8,20 +8,21 @@ import re
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any, Final
 
 from weave_cli.base.names import GLOBAL_DRIVER
 from weave_cli.net.addresses import format_address, is_address6
 from weave_cli.router.discovery.messages import ListedContainer, Listing
+from weave_cli.router.discovery.shared_labels import select_chosen
 from weave_cli.router.discovery.traefik_labels import Definitions, has_traefik_labels, list_services
 from weave_cli.router_api.container_records import ContainerRecord, Health
-from weave_cli.router_api.discovery import ONEOFF_LABEL, ContainerDetails
+from weave_cli.router_api.discovery import HOST_LABEL, ONEOFF_LABEL, ContainerDetails
 
 Document = dict[str, Any]
 #: Each host's nickname and listing.
 _Listings = Sequence[tuple[str, Listing]]
 
-_HOST_LABEL: Final = "works.weave.host"
 _MONITORING_PREFIX: Final = "prometheus"
 _STATUS_TEXTS: Final = {
     Health.NONE: "Up",
@@ -42,7 +43,7 @@ class Container:
 
     @property
     def labels(self) -> dict[str, str]:
-        return {**self.details.labels, _HOST_LABEL: self.host}
+        return {**self.details.labels, HOST_LABEL: self.host}
 
     @property
     def state(self) -> str:
@@ -78,19 +79,35 @@ def merge_listings(
 
 
 def _select_containers(listings: _Listings, held: _Listings) -> Iterator[tuple[str, list[ListedContainer]]]:
-    """As in DNS, a stopping or silent container stays unless another one can take its requests."""
-    has_stopping = any(listing.stopping for _, listing in listings)
-    serving = _list_serving(listings) if held or has_stopping else []
+    """As in DNS, a stopping, paused or silent container stays unless another one can take its requests."""
+    everything = (entry for _, listing in listings for entry in listing.containers)
+    has_absent = held or any(listing.stopping for _, listing in listings) or any(map(_is_paused, everything))
+    serving = _list_serving(listings) if has_absent else []
     served = {service for container in serving for service in _list_services(container)}
+    definitions = Definitions((record.name, details.labels) for record, details in serving)
+
+    def keep_route(entry: ListedContainer) -> ListedContainer:
+        """Traefik drops the routes of a container that it finds paused, so hide the pause of a needed one."""
+        if _is_paused(entry) and _is_needed(entry, served, definitions):
+            return entry._replace(record=entry.record._replace(health=Health.NONE))
+        return entry
+
     for host, listing in listings:
         last = [entry for entry in listing.stopping if not _list_services(entry) <= served]
-        yield host, [*listing.containers, *last]
+        yield host, [*map(keep_route, listing.containers), *last]
     if held:
-        definitions = Definitions((record.name, details.labels) for record, details in serving)
-        replicas = {key for _, details in serving for key in _list_replica_keys(details)}
+        # Short labels define no routes, and may differ between replicas. All listings have the same topic.
+        chosen = partial(select_chosen, prefixes=held[0][1].topic.prefixes)
+        replicas = {key for _, details in serving for key in _list_replica_keys(chosen(details))}
         for host, listing in held:
-            unique = (entry for entry in listing.containers if not _has_replica(entry.details, replicas))
-            yield host, [entry for entry in unique if _is_needed(entry, served, definitions)]
+            unique = (
+                entry for entry in listing.containers if not _has_replica(chosen(entry.details), replicas)
+            )
+            yield host, [keep_route(entry) for entry in unique if _is_needed(entry, served, definitions)]
+
+
+def _is_paused(container: ListedContainer) -> bool:
+    return container.record.health is Health.PAUSED
 
 
 def _has_replica(details: ContainerDetails, replicas: set[Hashable]) -> bool:
@@ -108,7 +125,7 @@ def _list_replica_keys(details: ContainerDetails) -> set[Hashable]:
 
 
 def _is_needed(container: ListedContainer, served: set[str], definitions: Definitions) -> bool:
-    """Whether a silent container has a service, route or middleware that the responsive ones lack.
+    """Whether a silent or paused container has a service, route or middleware that the serving ones lack.
 
     Without its route, requests could match a more general one that asks for no password.
     """

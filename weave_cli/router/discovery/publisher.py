@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import logging
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 from weave_cli.base.names import HOST_LINK_PREFIX, MESH_NETWORK, PeerName, format_peer_name, host_link
@@ -19,8 +19,9 @@ from weave_cli.router.discovery.messages import (
     Unchanged,
     make_listing,
 )
+from weave_cli.router.discovery.shared_labels import select_chosen, select_shared
 from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord, Health
-from weave_cli.router_api.discovery import COMPOSE_LABELS, MAX_SHARED_BYTES, ContainerDetails
+from weave_cli.router_api.discovery import MAX_SHARED_BYTES, ContainerDetails
 
 log = logging.getLogger(__name__)
 
@@ -31,6 +32,7 @@ _SUBSCRIPTION_S: Final = 15.0
 _RECOVERY_S: Final = 15.0
 _PLUGIN_PREFIX: Final = host_link("")
 _MAX_OMITTED: Final = 100
+_NOT_READY: Final = (Health.STARTING, Health.UNHEALTHY)
 
 
 @dataclass(slots=True)
@@ -95,6 +97,8 @@ class Publisher:
         if record.health is Health.STOPPING:
             self._stopping.add(record.id)
             record = record._replace(health=before.health if before else Health.NONE)
+        elif record.health is Health.PAUSED and before and before.health in _NOT_READY:
+            record = record._replace(health=before.health)  # subscribers assume that a paused one was serving
         self._containers[record.id] = record, details or known
         self._listings.clear()
         for endpoint in record.endpoints:
@@ -170,10 +174,10 @@ class Publisher:
             if not endpoints or (is_stopping and self._is_closing) or (details and details.is_hook):
                 continue
             if details is not None:
-                container = ListedContainer(
-                    record._replace(endpoints=endpoints), _select_labels(details, topic)
-                )
-                if (size := len(json.dumps(container.as_data()))) <= min(MAX_SHARED_BYTES, space):
+                listed = record._replace(endpoints=endpoints)
+                chosen = ListedContainer(listed, select_chosen(details, topic.prefixes))
+                container = ListedContainer(listed, select_shared(details, topic.prefixes))
+                if _measure(chosen) <= MAX_SHARED_BYTES and (size := _measure(container)) <= space:
                     (stopping if is_stopping else containers).append(container)
                     space -= size
                     continue
@@ -181,12 +185,5 @@ class Publisher:
         return make_listing(topic, tuple(containers), tuple(omitted[:_MAX_OMITTED]), tuple(stopping))
 
 
-def _select_labels(details: ContainerDetails, topic: Topic) -> ContainerDetails:
-    """Keep the shared labels. Prefixes ignore case, as Traefik does for label names."""
-    prefixes = tuple(prefix.lower() for prefix in topic.prefixes)
-    labels = {
-        name: value
-        for name, value in details.labels.items()
-        if name in COMPOSE_LABELS or name.lower().startswith(prefixes)
-    }
-    return replace(details, labels=labels)
+def _measure(container: ListedContainer) -> int:
+    return len(json.dumps(container.as_data()))

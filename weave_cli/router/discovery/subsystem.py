@@ -181,6 +181,7 @@ class DiscoverySubsystem(Subsystem, Gossiper):
 
     def _make_status(self, name: str, network: _Network) -> DiscoveryStatus:
         subscription = network.subscription
+        containers = network.containers.values()
         return {
             "network": name,
             "networkId": subscription.topic.network_id,
@@ -201,9 +202,13 @@ class DiscoverySubsystem(Subsystem, Gossiper):
             "stoppedHosts": sorted(self._find_nickname(peer, network) for peer in subscription.stopped),
             "conflicts": find_conflicts(
                 (qualify_name(entry.record.name, entry.host), entry.name, entry.details.labels)
-                for entry in network.containers.values()
+                for entry in containers
                 if entry.health.is_serving
             ),
+            "withheldLabels": sorted(
+                {label for entry in containers for label in entry.details.withheld or ()}
+            ),
+            "olderHosts": sorted({entry.host for entry in containers if entry.details.withheld is None}),
         }
 
     async def _add_network(self, name: str, settings: NetworkSettings) -> _Network:

@@ -23,11 +23,15 @@ _SERVICE_DEFAULTS: Final = {
     "loadbalancer.healthcheck.interval": "30s",
     "loadbalancer.healthcheck.mode": "http",
     "loadbalancer.healthcheck.timeout": "5s",
+}
+_COOKIE_DEFAULTS: Final = {
     "loadbalancer.sticky.cookie.httponly": "false",
     "loadbalancer.sticky.cookie.path": "/",
     "loadbalancer.sticky.cookie.secure": "false",
 }
 _BOOLEANS: Final = {"1": "true", "t": "true", "true": "true", "0": "false", "f": "false", "false": "false"}
+#: The options whose values are neither booleans nor lists.
+_FREE_TEXT: Final = re.compile(r"^rule$|regex$|^plugin\.|headers\.custom")
 _MAX_REPORTED: Final = 20
 _MAX_NAME_LENGTH: Final = 80
 
@@ -57,7 +61,7 @@ def list_services(name: str, labels: Mapping[str, str], protocol: str = "") -> s
 
 
 def _is_disabled(labels: Mapping[str, str]) -> bool:
-    return labels.get("traefik.enable", "").lower() == "false"
+    return _BOOLEANS.get(labels.get("traefik.enable", "").lower()) == "false"
 
 
 class Definitions:
@@ -112,7 +116,7 @@ def _read_definitions(name: str, labels: Mapping[str, str]) -> _Objects:
         for kind in {kind for kind, _ in objects if kind.endswith(".routers")}
     }
     return {
-        (kind, key): defaults.get(kind, {}) | options
+        (kind, key): defaults.get(kind, {}) | _normalize_options(options)
         for (kind, key), options in objects.items()
         if not kind.endswith(".services")
     }
@@ -130,21 +134,26 @@ def _read_services(labels: Mapping[str, str]) -> _Objects:
 
 
 def _normalize_service(options: Mapping[str, str]) -> dict[str, str]:
-    """Spell equal options alike, and omit the server: each replica has its own port, scheme and weight."""
+    """Add the defaults, and omit the server: each replica has its own port, scheme and weight."""
     defaults = dict(_SERVICE_DEFAULTS)
     if any(name.startswith("loadbalancer.sticky.cookie") for name in options):
-        defaults |= {"loadbalancer.sticky": "true", "loadbalancer.sticky.cookie": "true"}
-    return {
-        name: _normalize_value(name, value)
-        for name, value in {**defaults, **options}.items()
-        if not name.startswith("loadbalancer.server.")
-    }
+        defaults |= _COOKIE_DEFAULTS
+    shared = {name: value for name, value in options.items() if not name.startswith("loadbalancer.server.")}
+    return _normalize_options(defaults | shared)
+
+
+def _normalize_options(options: Mapping[str, str]) -> dict[str, str]:
+    """Spell equal options alike. An option such as `tls.certresolver` implies `tls=true`."""
+    sections = {name[: dot.start()] for name in options for dot in re.finditer(r"\.", name)}
+    return {name: _normalize_value(name, value) for name, value in options.items() if name not in sections}
 
 
 def _normalize_value(name: str, value: str) -> str:
+    if _FREE_TEXT.search(name):
+        return value
     if name.endswith(("interval", "timeout")) and looks_like_duration(value):
         return f"{parse_duration(value):.6f}s"
-    return _BOOLEANS.get(value.lower(), value)
+    return _BOOLEANS.get(value.lower()) or ",".join(item.strip() for item in value.split(","))
 
 
 def find_conflicts(containers: Iterable[tuple[str, str, Mapping[str, str]]]) -> list[LabelConflict]:

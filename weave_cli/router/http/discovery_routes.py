@@ -34,6 +34,7 @@ class DiscoveryRoutes:
         networks = self._discovery.list_networks()
         if not self._policy.is_root(request.transport):  # other users may read no part of a label
             for status in networks:
+                status["withheldLabels"] = []
                 for conflict in status["conflicts"]:
                     conflict["definitions"] = []
         return json_response(networks)

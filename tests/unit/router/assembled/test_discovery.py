@@ -59,6 +59,8 @@ async def test_status_names_omitted_and_conflicting_containers(mesh):
         "omittedContainers": ["unknown.host2"],
         "realNames": False,
         "stoppedHosts": [],
+        "withheldLabels": [],
+        "olderHosts": [],
         "conflicts": [
             {
                 "kind": "definition",
@@ -75,7 +77,9 @@ async def test_status_names_omitted_and_conflicting_containers(mesh):
 async def test_doctor_names_a_clashing_middleware_only_to_root(mesh, monkeypatch, user, subject):
     (host,) = await mesh.launch(1)
     for name in ("one", "two"):
-        await host.run_container(name, {"traefik.http.middlewares.login.basicauth.users": name})
+        await host.run_container(
+            name, {"traefik.http.middlewares.login.basicauth.users": name, "login": name}
+        )
     await host.enable_discovery()
     await settle()
     monkeypatch.setattr(access, "find_tcp_owner", lambda *_: user)
@@ -84,6 +88,7 @@ async def test_doctor_names_a_clashing_middleware_only_to_root(mesh, monkeypatch
     assert finding.message == f"one.host1 and two.host1 define the same Traefik {subject} differently"
     assert finding.verdict.label == "warning"
     assert ("login" in json.dumps(status)) == (user == 0)
+    assert status["withheldLabels"] == ["login"] * (user == 0)
 
 
 async def test_sidecar_is_listed_for_the_plugin(mesh):
@@ -112,7 +117,7 @@ async def test_settings_are_changed_and_stored(mesh):
         return {name for container in containers for name in container["Labels"]} - {"works.weave.host"}
 
     server, home = await serve_site(mesh)
-    await home.run_container("web", {"traefik.enable": "true", "team": "shop"})
+    await home.run_container("web", {"traefik.enable": "true", "team": "the shop"})
     await settle()
     assert await read_labels() == {"traefik.enable"}
     await server.enable_discovery(real_names=True)

@@ -30,7 +30,7 @@ def test_only_chosen_labels_of_the_chosen_network_are_sent_and_only_once():
 
 def test_container_is_listed_with_all_shared_labels_or_not_at_all():
     pair = Pair()
-    pair.put("fits", {"private": "x" * 20_000})
+    pair.put("fits", {"private": "x" * 20_000, **{f"short{number}": "x" for number in range(2000)}})
     pair.put("large", {"traefik.enable": "true", "traefik.users": "x" * 20_000})
     pair.publisher.put(make_record("unknown"), None, 0)
     assert pair.run() == ["fits"]
@@ -138,3 +138,32 @@ def test_last_container_and_its_sidecar_leave_with_its_interface_or_its_router(e
     assert list_served(pair).keys() == {"api", "sidecar"}
     end(pair)
     assert not list_served(pair)
+
+
+_API = {"traefik.http.services.api.loadbalancer.server.port": "80"}
+
+
+def test_paused_container_keeps_its_routes_unless_another_serves_them():
+    pair = Pair()
+    pair.put("one", _API, health=Health.HEALTHY)
+    pair.put("one", _API, health=Health.PAUSED)
+    assert list_served(pair) == {"one": "none"}
+    pair.put("two", _API, health=Health.HEALTHY)
+    assert list_served(pair) == {"one": "unhealthy", "two": "healthy"}
+    pair.put("two", _API, health=Health.PAUSED)
+    assert list_served(pair) == {"one": "none", "two": "none"}
+
+
+def test_paused_replica_stays_if_only_it_has_a_middleware():
+    pair = Pair()
+    pair.put("one", _API | {"traefik.http.middlewares.login.basicauth.users": "a:b"}, health=Health.PAUSED)
+    pair.put("two", _API)
+    assert list_served(pair) == {"one": "none", "two": "none"}
+
+
+@pytest.mark.parametrize("health", [Health.STARTING, Health.UNHEALTHY])
+def test_pause_gives_no_route_to_a_container_that_had_none(health):
+    pair = Pair()
+    for state in (health, Health.PAUSED, Health.PAUSED):
+        pair.put("one", _API, health=state)
+    assert list_served(pair) == {"one": health}

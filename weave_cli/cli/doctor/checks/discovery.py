@@ -13,9 +13,10 @@ from weave_cli.base.fixes import Safe, advise, decide, paste
 from weave_cli.base.host_files import on_host
 from weave_cli.base.names import DISCOVERY_DIRECTORY, DISCOVERY_SOCKET
 from weave_cli.cli.doctor.checks.unlisted import check_unlisted
+from weave_cli.cli.doctor.checks.withheld_labels import check_withheld_labels
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
-from weave_cli.engine.facts import Facts
+from weave_cli.engine.facts import Facts, mounts_from
 from weave_cli.engine.lookup import inspect_rows, list_container_rows
 from weave_cli.router_api import container_calls
 from weave_cli.router_api.discovery import MAX_SHARED_BYTES, DiscoveryStatus, LabelConflict
@@ -43,6 +44,7 @@ def check_discovery(context: CheckContext) -> Iterator[Finding]:
         prefixes = {status["networkId"]: status["labelPrefixes"] for status in networks}
         prefixes |= api.send(container_calls.list_discovery_subscriptions())
         yield from check_unlisted(context.client, prefixes)
+        yield from check_withheld_labels(context.client, networks)
     enabled = [status["network"] for status in networks]
     for row in list_container_rows(context.client) if context.client else ():
         yield from check_mounts(row, enabled)
@@ -169,11 +171,6 @@ def check_selinux_label(details: Facts, *, is_enforcing: bool) -> Iterator[Findi
             why="it finds no containers while SELinux is enforcing",
             fix=advise(f"recreate the container with {SELINUX_REMEDY}"),
         )
-
-
-def mounts_from(row: Facts, directory: str) -> bool:
-    sources = (PurePosixPath(mount.get("Source") or "") for mount in row.get("Mounts") or ())
-    return any(source.is_relative_to(directory) for source in sources)
 
 
 def _is_selinux_enforcing() -> bool:

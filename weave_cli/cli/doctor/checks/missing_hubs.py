@@ -14,11 +14,10 @@ from weave_cli.attach.records import list_name_scopes
 from weave_cli.base.errors import RouterError
 from weave_cli.base.fixes import advise, decide
 from weave_cli.base.names import DISCOVERY_DIRECTORY
-from weave_cli.cli.doctor.checks.discovery import mounts_from
 from weave_cli.cli.doctor.checks.docker_dns import format_names
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, note, warning
-from weave_cli.engine.facts import Facts, NetworkEndpoint, RunningContainer
+from weave_cli.engine.facts import Facts, NetworkEndpoint, RunningContainer, mounts_from
 from weave_cli.engine.lookup import list_container_rows, list_network_rows
 from weave_cli.net.roles import HUB_OPTION, Role
 from weave_cli.router_api.network_calls import list_host_copies

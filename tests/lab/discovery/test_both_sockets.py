@@ -1,0 +1,153 @@
+"""A real Traefik gets the same routers and services from discovery's socket as from Docker's."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping
+from typing import Any, Final
+
+from tests.advice import decided
+from tests.lab.checks import until
+from tests.lab.compose import compose_plugin
+from tests.lab.discovery import compared_services as services
+from tests.lab.discovery.discovery_client import (
+    directory,
+    discovering,
+    list_codes,
+    list_command,
+    list_containers,
+)
+from tests.lab.discovery.traefik import start_traefik
+from tests.lab.doctor.diagnosis import diagnose, find_fix
+from tests.lab.hosts import LabHost
+
+_EXCLUDED: Final = {
+    "visibility": "lan",
+    "auth.enabled": "false",
+    "audience": services.LONG_VALUE,
+    "com.docker.compose.oneoff": "True",
+}
+_STATUS: Final = "weave status -o json"
+_ARGUMENTS: Final = (
+    "--api.insecure",
+    "--entrypoints.other.address=:81",
+    "--entrypoints.game.address=:7000/udp",
+    "--providers.docker.network=shop",
+    '--providers.docker.defaultrule=Host(`{{or (index .Labels "subdomain") .ContainerName}}.test`)',
+    "--providers.docker.constraints="
+    + " && ".join(f"!Label(`{name}`,`{value}`)" for name, value in _EXCLUDED.items()),
+)
+
+
+def test_traefik_gets_the_same_routes_from_both_sockets(joined_pair: tuple[LabHost, LabHost]) -> None:
+    """The containers run at home, so what discovery shows of them has crossed the mesh."""
+    server, home = joined_pair
+    changes = "-c 'EXPOSE 7000' -c 'LABEL visibility=lan'"
+    home.run(f"docker commit {changes} $(docker create busybox true) {services.IMAGE}")
+    compose_plugin.install(home, compose_plugin.DEBIAN_13)
+    deploy(home, "two", services.PORTS)
+    compose_plugin.install(home)
+    others = services.ROUTED | services.UNROUTED | {"protocols": services.PROTOCOLS}
+    deploy(home, "five", services.PORTS | others)
+    home.run("docker compose -p five -f /tmp/five.json run -d replicas")
+    routers = {f"{name}-two" for name in services.PORTS}
+    routers |= {f"{name}-five" for name in services.PORTS | services.ROUTED}
+
+    with discovering(server, "shop", "--real-names"):
+        start_traefik(home, "traefik", "/run", "-p 8001:8080", *_ARGUMENTS)
+        start_traefik(server, "traefik", directory("shop"), "-p 8001:8080", *_ARGUMENTS)
+        routes = wait_for_equal_routes(server, home, routers)
+        assert routes["routers"]["named-five@docker"]["rule"] == "Host(`photos.test`)"
+        assert routes["tcpRouters"].keys() == routes["udpRouters"].keys() == {"game@docker"}
+        assert services.SECRET not in server.run(list_command("shop"))
+        assert not list_codes(server)
+
+        check_pause(server, home, routers)
+        check_withheld_label(server, home, routers)
+        check_doctor_agrees_with_traefik(server, home, routers)
+    server.run("docker rm -f traefik && docker rmi busybox:1.37")
+    home.run("docker rm -f traefik $(docker ps -aqf label=traefik.enable)", timeout=180)
+    home.run(f"docker rmi busybox:1.37 {services.IMAGE}")
+
+
+def deploy(host: LabHost, project: str, definitions: Mapping[str, services.Service]) -> None:
+    file = {"services": definitions, "networks": {"shop": {"external": True}}}
+    host.outside(f"/tmp/{project}.json").write_text(json.dumps(file))
+    host.run(f"docker compose -p {project} -f /tmp/{project}.json up -d", timeout=300)
+
+
+def read_routes(host: LabHost) -> dict[str, Any]:
+    routes: dict[str, Any] = json.loads(host.run("curl -sSf 127.0.0.1:8001/api/rawdata"))
+    for service in routes["services"].values():
+        service.get("loadBalancer", {}).get("servers", []).sort(key=str)
+        service.get("usedBy", []).sort()
+    return routes
+
+
+def list_routers(routes: Mapping[str, Any]) -> set[str]:
+    return {name.removesuffix("@docker") for name in routes["routers"] if name.endswith("@docker")}
+
+
+def wait_for_equal_routes(server: LabHost, home: LabHost, routers: set[str]) -> dict[str, Any]:
+    def read_if_equal() -> dict[str, Any]:
+        dockers, ours = read_routes(home), read_routes(server)
+        differences = [
+            (kind, name, dockers.get(kind, {}).get(name), ours.get(kind, {}).get(name))
+            for kind in dockers | ours
+            for name in dockers.get(kind, {}) | ours.get(kind, {})
+            if dockers.get(kind, {}).get(name) != ours.get(kind, {}).get(name)
+        ]
+        assert not differences, "\n".join(map(str, differences))
+        assert list_routers(ours) == routers, list_routers(ours) ^ routers
+        return ours
+
+    return until(read_if_equal, 60, "both Traefiks have the same routes")
+
+
+def check_pause(server: LabHost, home: LabHost, routers: set[str]) -> None:
+    """A site keeps its only container. Unlike Docker's socket, discovery also spares a paused replica."""
+    paused = "five-starting-1 five-unchecked-1 five-replicas-1"
+    before = read_routes(home)
+    home.run(f"for name in {paused}; do docker pause $name; done")
+
+    def read_without_replica() -> dict[str, Any]:
+        routes = read_routes(server)
+        assert len(routes["services"]["replicas-five@docker"]["loadBalancer"]["servers"]) == 1
+        return routes
+
+    during = until(read_without_replica, 60, "Traefik skips the paused replica")
+    assert list_routers(during) == list_routers(before)
+    assert during["services"]["unchecked-five@docker"] == before["services"]["unchecked-five@docker"]
+    home.run(f"docker unpause {paused} && docker rm -f five-starting-1")
+    wait_for_equal_routes(server, home, routers)
+
+
+def check_withheld_label(server: LabHost, home: LabHost, routers: set[str]) -> None:
+    deploy(home, "office", {"wiki": services.make_service(f"audience={services.LONG_VALUE}", expose=[80])})
+    until(lambda: "office-wiki-1" in list_containers(server, "shop"), 60, "the container is listed")
+    problem = "container traefik uses labels that discovery withholds: audience"
+    assert problem in server.sh(_STATUS).stdout
+    server.run(decided(find_fix(server, problem)))
+    wait_for_equal_routes(server, home, routers)
+    assert problem not in server.sh(_STATUS).stdout
+
+
+def check_doctor_agrees_with_traefik(server: LabHost, home: LabHost, routers: set[str]) -> None:
+    deploy(home, "rivals", services.make_rivals())
+    routes = wait_for_equal_routes(server, home, routers | {"boolean", "list", "implied"})
+    dropped = {(kind, name) for kind, name in services.DEFINITIONS if f"{name}@docker" not in routes[kind]}
+    findings = [finding for finding in diagnose(server) if finding["code"] == "discovery.conflict"]
+    messages = " ".join(finding["seen"] for finding in findings)
+    named = {(f"{kind}s", name) for kind, name in re.findall(r"(router|middleware|service) (\w+)", messages)}
+    assert named == dropped
+    assert {name for _, name in dropped} == {"rule", "users", "header", "sticky"}
+
+    # Two installations of a project have the same default service.
+    staging = services.make_service("http.routers.staging.rule=Host(`staging`)", expose=[80])
+    live = services.make_service("http.routers.live.rule=Host(`live`)", expose=[80])
+    deploy(home, "b-c", {"a": staging})
+    deploy(home, "c", {"a-b": live})
+    routes = wait_for_equal_routes(server, home, list_routers(routes) | {"staging", "live"})
+    assert len(routes["services"]["a-b-c@docker"]["loadBalancer"]["servers"]) == 2
+    assert list_codes(server) == {"discovery.conflict", "discovery.merged"}

@@ -1,0 +1,46 @@
+"""A Traefik whose settings use a label that discovery withholds is reported."""
+
+import pytest
+
+from tests.advice import decided
+from weave_cli.cli.doctor.checks.withheld_labels import find_withheld_labels
+
+
+def check(*, args=(), env=(), older=()):
+    details = {"Name": "/proxy", "Args": args, "Config": {"Env": env}}
+    status = {
+        "network": "edge",
+        "labelPrefixes": ["traefik."],
+        "withheldLabels": ["zone"],
+        "olderHosts": older,
+    }
+    return list(find_withheld_labels(details, status))
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "!Label(`zone`,`a b`)",
+        'Label(`other`,`a`) && !LabelRegex( "zone", "a.*")',
+        'Host(`{{ index .Labels "zone" }}`)',
+        "Host(`{{ .Labels.zone }}`)",
+    ],
+)
+def test_label_is_found_in_arguments_and_environment(text):
+    for (finding,) in (check(args=[f"--option={text}"]), check(env=[f"OPTION={text}"])):
+        assert finding.message == "container proxy uses labels that discovery withholds: zone"
+        assert (
+            decided(finding.fix) == "weave discovery enable --label-prefix=traefik. --label-prefix=zone edge"
+        )
+
+
+def test_short_label_is_a_problem_only_while_a_host_is_older():
+    args = ["!Label(`visibility`,`lan`)"]
+    assert not check(args=args, env=["zone=1"])
+    (finding,) = check(args=args, older=["home"])
+    assert finding.message.endswith("visibility (weave on home shares only chosen labels)")
+
+
+@pytest.mark.parametrize("name", ["Traefik.tags", "com.docker.compose.project", "works.weave.host"])
+def test_chosen_label_is_no_problem(name):
+    assert not check(args=[f"!Label(`{name}`,`a`)"], older=["home"])
