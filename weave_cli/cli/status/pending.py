@@ -44,8 +44,8 @@ def describe_pending(settings: Settings) -> list[str] | None:
         if (plugin := find_ours(client)) and plugin.is_enabled and not is_swarm_plugin_listening():
             messages.append("the swarm plugin does not respond; see 'weave doctor'")
         with suppress(RouterError):  # the report tells whether the router responds
-            router = RouterClient(settings.http_address, timeout_s=_TIMEOUT_S)
-            findings = check_withheld_labels(client, router.send(list_discovery()) or [])
+            networks = RouterClient(settings.http_address, timeout_s=_TIMEOUT_S).send(list_discovery())
+            findings = check_withheld_labels(client, networks or [])
             messages += [f"{finding.message}; see 'weave doctor'" for finding in findings]
         return messages
     except DamagedFileError as error:
