@@ -183,11 +183,13 @@ def check_server_reaches_nothing_else(internet: Internet, server: LabHost, home:
 
 
 def check_new_edge(internet: Internet, server: LabHost, home: LabHost) -> None:
-    """The sites work after edge was created again, also with the guide's line for Debian 13's Compose."""
+    """The sites work after edge was created again with isolation, also with Debian 13's Compose."""
     in_project(home, "docker rm -f client && docker compose down")
     in_project(server, "docker rm -f intruder && docker compose down")
     (create,) = re.findall(r"^server\$ (weave network create .+)$", GUIDE, re.MULTILINE)
-    created = server.sh(f"weave network rm edge && {create} --subnet 10.60.4.0/24", timeout=120)
+    without_isolation = create.replace(" --isolate-containers", "")
+    server.run(f"weave network rm edge && {without_isolation} && weave discovery enable edge", timeout=120)
+    created = server.sh(f"weave network rm edge && {create}", timeout=120)
     warning = "WARNING: network edge was created again"
     assert warning in created.stderr
     assert warning in server.sh("weave discovery ls").stderr
