@@ -42,6 +42,7 @@ def make_fake_host(engine: FakeEngine) -> Host:
         list_missing_files=lambda _: [],
         list_foreign_files=list,
         restore_files=lambda *_: None,
+        update_boot_guard=lambda *_: None,
         prepare_control_socket=lambda _: None,
         restoring_addresses=lambda *_: nullcontext(),
         serve_handover=nullcontext,

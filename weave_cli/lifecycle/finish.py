@@ -89,6 +89,7 @@ def _clean_up(transaction: Transaction, state: HostState) -> Iterator[Step]:
     if "router" in goal.run:
         yield Step(storage.store_range)
         yield Step(storage.store_secret_copy)
+        yield Step(host.update_boot_guard)
     if "plugin" in goal.run | goal.kept:
         yield from _update_networks(goal, state)
     if goal.enables_managed and state.managed and not state.managed.is_enabled:

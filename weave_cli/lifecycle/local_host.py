@@ -22,6 +22,7 @@ from weave_cli.base.plan import PlannedAction
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import read_settings
 from weave_cli.deploy import address_pools, plugin_fallback, plugin_sockets, services
+from weave_cli.deploy.boot_guard import update_boot_guard
 from weave_cli.deploy.image.builder import ensure_image
 from weave_cli.deploy.proxy_beacon import find_proxy
 from weave_cli.engine.client import Docker
@@ -57,6 +58,7 @@ class Host:
     list_missing_files: Callable[[bool], Iterable[str]]
     list_foreign_files: Callable[[], Iterable[str]]
     restore_files: Callable[[bool, str, Reporter], None]
+    update_boot_guard: Callable[[RouterClient, Reporter], None]
 
     prepare_control_socket: Callable[[str], None]
     restoring_addresses: Callable[[Docker, RouterClient, Reporter], AbstractContextManager[None]]
@@ -95,6 +97,7 @@ LOCAL_HOST: Final = Host(
     list_missing_files=list_missing_files,
     list_foreign_files=list_foreign_files,
     restore_files=restore_files,
+    update_boot_guard=update_boot_guard,
     prepare_control_socket=prepare_run_directory,
     restoring_addresses=registering_addresses,
     serve_handover=serve_handover,

@@ -80,7 +80,8 @@ def test_no_packet_leaves_before_the_router_runs(lab, spare_host):
     assert "10.40." not in host.run(f"{_UNITS} | xargs cat")
     host.run("docker rm -f talker collector && weave hide --network logs")
     assert not host.run(_UNITS)
-    host.run("weave expose")
+    # As at an upgrade, the host is exposed but lacks the unit.
+    host.run(f"weave expose && {_UNITS} -delete && weave relaunch --recreate router", timeout=300)
     assert "weave-boot-guard.service" in host.run("weave reset --dry-run")
     host.run("weave reset", timeout=120)
     assert not host.run(_UNITS)

@@ -48,7 +48,7 @@ _CHANGES = {
         " create proxy weaveproxy-staged, wait router weave, confirm_membership, stop weaveproxy,"
         " start proxy weaveproxy-staged, wait proxy weaveproxy-staged",
         "commit, remove weaveproxy, set_restart_policy weaveproxy-staged,"
-        " rename weaveproxy-staged weaveproxy, store_range, store_secret_copy",
+        " rename weaveproxy-staged weaveproxy, store_range, store_secret_copy, update_boot_guard",
     ),
     "install": (
         "weave",
@@ -57,7 +57,7 @@ _CHANGES = {
         " hold_dns_socket, set_restart_policy weave, stop weave, move_state,"
         " create router weave-router.service, stop weave-router.service, store_key, allow_bridge_traffic,"
         " start router weave-router.service, wait router weave-router.service, confirm_membership",
-        "commit, remove weave, remove_volume, store_range, store_secret_copy",
+        "commit, remove weave, remove_volume, store_range, store_secret_copy, update_boot_guard",
     ),
 }
 

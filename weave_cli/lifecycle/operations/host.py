@@ -5,8 +5,9 @@ from __future__ import annotations
 from weave_cli.deploy import recovery_job, resumer, services
 from weave_cli.deploy.host_state import HostState
 from weave_cli.deploy.image.builder import remove_outdated_images
-from weave_cli.lifecycle.session import Session
+from weave_cli.lifecycle.session import LaunchSession, Session
 from weave_cli.lifecycle.transaction import Snapshot
+from weave_cli.router_api.sync import RouterClient
 
 
 def build_image(session: Session) -> None:
@@ -57,6 +58,11 @@ def restore_files(session: Session, state: HostState) -> None:
     for path in state.missing_files:
         if path not in failed:
             session.reporter.notice(f"Wrote file {path}.")
+
+
+def update_boot_guard(session: LaunchSession) -> None:
+    api = RouterClient(session.config.router_settings(session.settings).http_address)
+    session.host.update_boot_guard(api, session.reporter)
 
 
 def remove_bridge(session: Session, *, keeps_existing: bool = False) -> None:
