@@ -9,7 +9,7 @@ from typing import Final
 import pytest
 
 from tests.documents import read_document
-from tests.lab.checks import until
+from tests.lab.checks import resolves, until
 from tests.lab.compose import compose_plugin
 from tests.lab.compose.shop import DOCS
 from tests.lab.hosts import LabHost
@@ -32,6 +32,21 @@ _INTERNAL_PROJECT: Final = (
 _BY_HAND: Final = (
     "services:\n  %s: {deploy: {replicas: 0}}\nnetworks:\n  default: {external: true, name: shop}\n"
 )
+_OWN_OVERRIDE: Final = "# mine\r\nservices:\r\n    worker:\r\n        deploy: {replicas: 3} # three\r\n"
+_VARIED_FILES: Final = {
+    "docker-compose.yml": """\
+name: ${NAME}
+include: [queue.yaml]
+x-common: &common {image: busybox, init: true, command: sleep 1d}
+services:
+  web: {<<: *common, scale: 2}
+  worker: {extends: {file: queue.yaml, service: queue}}
+  tool: {<<: *common, profiles: [tools], dns: 192.0.2.53}
+  side: {<<: *common, network_mode: "service:queue"}
+""",
+    "docker-compose.override.yml": _OWN_OVERRIDE,
+    "queue.yaml": "services:\n  queue: {image: busybox, init: true, command: sleep 1d}\n",
+}
 _OVERRIDE: Final = "compose.override.yaml"
 _UP: Final = "docker compose up -d"
 _UPDATE: Final = f"docker compose pull && {_UP}"
@@ -170,8 +185,9 @@ def check_move(near: LabHost, far: LabHost) -> None:
     """Follow the guide. The old host keeps its volume."""
     assert "its container on this host has data" in refuse(far, "weave place --none")
     run(far, "docker compose stop db")
-    volume = "docker run --rm -i --net=none -v placement_data:/data busybox"
-    near.run(f"{volume} sh -c 'cat >/data/value'", stdin=far.run(f"{volume} cat /data/value"))
+    volume = "docker run --rm -i -v placement_data:/data busybox"
+    archive = far.run(f"{volume} tar -cC /data . | base64")
+    near.run(f"base64 -d | {volume} tar -xC /data", stdin=archive)
     run(far, f"weave place --force --none && {_UP}")
     run(near, f"weave place --force web db && {_UP}")
     assert read(near) == "original"
@@ -207,6 +223,8 @@ def test_overrides_that_were_written_by_hand(pair: Pair) -> None:
 
 def test_internal_network_on_a_host_with_only_networks(spare_pair: Pair) -> None:
     near, far = spare_pair
+    near.run("python -m tests.lab.dns_client serve $HOST1 >/run/upstream 2>&1 & echo $!")
+    near.run("echo nameserver $HOST1 >/etc/resolv.conf")
     far.run("weave launch", timeout=180)
     near.run("weave launch --wait --only-networks edge $HOST2", timeout=180)
     for host in spare_pair:
@@ -232,3 +250,28 @@ def test_internal_network_on_a_host_with_only_networks(spare_pair: Pair) -> None
     far.run("weave stop", timeout=120)
     until(lambda: len(report(near)["Router"]["Peers"]) == 1, 30, "the other host has left")
     assert "may be on an absent host: host2" in refuse(near, "weave place web db")
+    near.run("docker stop weave")
+    assert resolves(near, "placement-web-1", "www.example.com") == "192.0.2.9", "the fallback server responds"
+
+
+def test_a_project_with_its_own_settings_keeps_them(pair: Pair) -> None:
+    host, _ = pair
+    run(host, "rm compose.yaml && echo NAME=store >.env")
+    for name, text in _VARIED_FILES.items():
+        write(host, name, text)
+    assert "Place both on one host" in refuse(host, "weave place side")
+
+    def place(arguments: str) -> list[str]:
+        run(host, f"weave place {arguments} && docker compose --profile tools up -d -t0")
+        return sorted(run(host, "docker compose ps --format '{{.Service}}@{{.Networks}}'").split())
+
+    assert place("--no-guard web queue") == ["queue@store", "web@store", "web@store"]
+    assert place("worker tool") == ["tool@store", *["worker@store"] * 3]
+    project, override = (
+        host.outside(f"/tmp/placement/{name}").read_bytes() for name in list(_VARIED_FILES)[:2]
+    )
+    assert project.decode() == _VARIED_FILES["docker-compose.yml"]
+    assert override.startswith(_OWN_OVERRIDE.encode())
+
+    write(host, "docker-compose.override.yml", "services:\n  web: &web {init: true}\n  tool: {<<: *web}\n")
+    assert "YAML anchor" in refuse(host, "weave place tool")
