@@ -25,6 +25,7 @@ services:
     expose: [8000]
     labels:
       traefik.enable: "true"
+      traefik.http.routers.api.entrypoints: public
       traefik.http.routers.api.rule: PathPrefix(`/`)
       traefik.http.routers.api.middlewares: retry
       traefik.http.middlewares.retry.retry.attempts: "10"

@@ -3,6 +3,6 @@ services:
   web:
     image: nginx
     restart: always
-    ports: ["8080:80"]
+    ports: ["0.0.0.0:8080:80"]
     volumes: ["./shop.conf:/etc/nginx/conf.d/default.conf:ro"]
     depends_on: [api]

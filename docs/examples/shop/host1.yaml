@@ -3,10 +3,13 @@ services:
   traefik:
     image: traefik:3.7
     restart: always
-    ports: ["8080:80"]
+    ports: ["0.0.0.0:8080:80"] # Docker would give each IPv6 visitor a private address
     volumes: ["/var/lib/weave-discovery/shop:/discovery:ro"]
     command:
-      - --entrypoints.web.address=:80
+      - --entrypoints.public.address=:80
+      # A router gets this entry point unless it names another. Only Traefik itself can reach it.
+      - --entrypoints.unpublished.address=127.0.0.1:8000
+      - --entrypoints.unpublished.asdefault=true
       - --global.checknewversion=false
       - --providers.docker.endpoint=unix:///discovery/docker.sock
       - --providers.docker.exposedbydefault=false

@@ -34,7 +34,7 @@ def deploy(hosts: Hosts) -> None:
         "traefik",
         directory("shop"),
         f"--net=shop -p 8080:80 {format_labels(RETRY)}",
-        "--entrypoints.web.transport.lifecycle.requestacceptgracetimeout=4s",
+        "--entrypoints.public.transport.lifecycle.requestacceptgracetimeout=4s",
     )
     labels = ("http.routers.site.rule=PathPrefix(`/`)", "http.routers.site.middlewares=retry")
     at_once(*(partial(start_site, host, "plain", "--net=shop --expose 80", *labels) for host in hosts))
