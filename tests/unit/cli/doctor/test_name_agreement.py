@@ -55,9 +55,7 @@ def test_names_for_which_doctor_advises_weavedns_resolve_there():
         advised = set(list_remote_names("app-1", known, {"app-1", "in-shop"}, report["DNS"]["Services"]))
         # The report does not say whether the stopped service shares a bridge with the client.
         uncertain = {"db"} if stopped_on == "blog" else set()
-        # Doctor does not know that the stopped service also hides another project's db.shop.
-        hidden = {"db.shop"} if stopped_on == "shop" and layout[0] else set()
-        assert resolved - uncertain <= advised <= resolved | hidden, (layout, stopped_on)
+        assert resolved - uncertain <= advised <= resolved, (layout, stopped_on)
 
 
 def test_doctor_blames_a_stopped_service_exactly_if_it_hides_the_name():

@@ -55,7 +55,11 @@ def list_remote_names(
             if endpoint.network_id in networks and not endpoint.is_blocked_for(client.endpoints):
                 group.update(list_scoped_names(endpoint.names, networks[endpoint.network_id]))
     # While the project's own service is stopped, weaveDNS does not answer with another project's either.
-    foreign -= {service["Service"].lower() for service in services if service["Project"] == client.project}
+    for service in services:
+        if service["Project"] == client.project:
+            foreign.discard(service["Service"].lower())
+            for network_id in networks.keys() & service["Networks"]:
+                foreign -= list_scoped_names([service["Service"]], networks[network_id])
     return {name: name in own for name in (own | foreign) - here}
 
 

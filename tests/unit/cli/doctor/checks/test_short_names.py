@@ -70,6 +70,6 @@ def test_remote_names_are_on_a_shared_network_and_have_no_local_replica_or_stopp
             ("unreachable", "blog", "db", "theirs"),
         )
     ]
-    services = [{"Project": "ours", "Service": name} for name in ("store", "redis")]
+    services = [{"Project": "ours", "Service": name, "Networks": []} for name in ("store", "redis")]
     names = list_remote_names("client", known, {"client"}, services)
     assert names == {"store": True, "store.shop": True, "redis.shop": False}
