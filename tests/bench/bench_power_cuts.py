@@ -2,31 +2,52 @@
 
     python -m tests.bench.bench_power_cuts [--engine VERSION] [CONTAINERS]
 
-The containers are on a bridge, then on a created network after an encrypted launch, and then weave runs as
-systemd services. systemd runs the engine in all three. Each figure is one run.
+The containers belong to six Compose projects, each with a network of its own and a database that the others
+depend on. The networks are Docker's overlays, then bridges, then weave's after an encrypted launch, and then
+weave runs as systemd services. systemd runs the engine in all four. Each figure is one run. The CPU time is
+that from the power cut until all containers run.
 """
 
 from __future__ import annotations
 
 import argparse
+import os
 from typing import Final
 
 from tests.bench.bench_containers import list_addresses, time_restart
 from tests.bench.growth import Figures, render_growth
 from tests.bench.measure import prepare_process
+from tests.bench.start_cost import PROGRAMS
 from tests.lab import engines
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.systemd import boot_with_systemd
 
 _DEADLINE_S: Final = 1800.0
+_PROJECTS: Final = 6
 
 
-def _fill(host: LabHost, count: int, network: str) -> None:
-    run = f"docker run -d --init --restart=always --label bench --net={network} busybox sleep 1d"
-    host.run(f"seq {count} | xargs -P4 -I. {run}", timeout=_DEADLINE_S)
+def _fill(host: LabHost, count: int, create_network: str, prefix: str) -> None:
+    networks = [f"{prefix}{number}" for number in range(_PROJECTS)]
+    host.run(" && ".join(f"{create_network} {name}" for name in networks), timeout=300)
+    lines = []
+    for number in range(count):
+        name = networks[number % _PROJECTS]
+        service, needs = ("db", "") if number < _PROJECTS else (f"app{number}", "db:service_started:false")
+        labels = {"project": name, "service": service, "depends_on": needs, "oneoff": "False"}
+        options = " ".join(f"--label com.docker.compose.{key}={value}" for key, value in labels.items())
+        lines.append(f"--net={name} {options} busybox sleep 1d")
+    run = "docker run -d --init --restart=always --label bench"
+    host.run(f"xargs -L1 {run}", stdin="\n".join(lines), timeout=_DEADLINE_S)
 
 
-def _measure(host: LabHost, count: int, bridge: Figures | None = None) -> Figures:
+def _read_cpu_s(host: LabHost, program: str) -> float:
+    """Since the program's start, with the programs that it has run."""
+    pids = host.sh(f"exec pgrep -f '{PROGRAMS[program]}'").stdout.split()
+    stats = (host.run(f"cat /proc/{pid}/stat").rpartition(")")[2].split() for pid in pids)
+    return sum(int(ticks) for fields in stats for ticks in fields[11:15]) / os.sysconf("SC_CLK_TCK")
+
+
+def _measure(host: LabHost, count: int, overlay: Figures | None = None) -> Figures:
     figures = {}
     # In the other order, the plugin would wait for endpoints that the power cut has left in its journal.
     for name, down, up in (
@@ -36,10 +57,10 @@ def _measure(host: LabHost, count: int, bridge: Figures | None = None) -> Figure
         before = list_addresses(host)
         seconds, running = time_restart(host, count, down, up)
         figures[f"{name}, s"] = seconds
-        figures[f"{name}, bridge = 1"] = seconds / (bridge or figures)[f"{name}, s"]
+        figures[f"{name}, overlay = 1"] = seconds / (overlay or figures)[f"{name}, s"]
         figures[f"{name}, not restarted"] = count - running
         figures[f"{name}, addresses changed"] = len(list_addresses(host) - before)
-    return figures
+    return figures | {f"CPU time of {program}, s": _read_cpu_s(host, program) for program in PROGRAMS}
 
 
 def main() -> None:
@@ -52,20 +73,20 @@ def main() -> None:
     with Lab(engines.prepare(arguments.engine)) as lab:
         host = lab.host(1)
         boot_with_systemd(host)
-        host.run("docker network create plain")
-        _fill(host, count, "plain")
-        bridge = _measure(host, count)
+        host.run(f"docker swarm init --advertise-addr {host.ip}")
+        _fill(host, count, "docker network create -d overlay --attachable", "overlay")
+        columns = {"overlay": (overlay := _measure(host, count))}
+        host.replace()
+        boot_with_systemd(host)
+        _fill(host, count, "docker network create", "plain")
+        columns["bridge"] = _measure(host, count, overlay)
         host.run("docker ps -aq | xargs docker rm -f", timeout=_DEADLINE_S)
-        host.run("weave launch --encrypt && weave network create --subnet 10.48.0.0/22 shop", timeout=300)
-        _fill(host, count, "shop")
-        containers = _measure(host, count, bridge)
+        host.run("docker network prune -f && weave launch --encrypt", timeout=300)
+        _fill(host, count, "weave network create", "shop")
+        columns["containers"] = _measure(host, count, overlay)
         host.run("weave install-service", timeout=300)
-        services = _measure(host, count, bridge)
-    print(
-        render_growth(
-            f"{count} containers", {"bridge": bridge, "containers": containers, "services": services}
-        )
-    )
+        columns["services"] = _measure(host, count, overlay)
+    print(render_growth(f"{count} containers", columns))
 
 
 if __name__ == "__main__":

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import signal
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -119,6 +119,7 @@ class Plugin:
             docker,
             self._monitor,
             drivers=drivers,
+            announce=self._starts.announce,
             wait_until_connected=self._wait_until_connected,
             on_started=self._starts.verify,
             fingerprints=read_fingerprints(journal),
@@ -285,7 +286,7 @@ class Plugin:
         # For an endpoint of ours, the other drivers were checked when Docker requested its address.
         return not excluding and await self._foreign.is_in_use(address)
 
-    async def _wait_until_connected(self, container_id: str, waiting: Collection[str]) -> None:
+    async def _wait_until_connected(self, container_id: str, waiting: int) -> None:
         known = self._addresses.table.containers.get(container_id, ())
         with self._starts.expect(container_id, waiting):
             await self._endpoints.wait_for_new(max(1, len(known)))

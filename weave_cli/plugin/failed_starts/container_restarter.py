@@ -1,7 +1,7 @@
 """Restarts containers that Docker could not start because the plugin or the router was not up yet.
 
-They get their last addresses, because only one at a time requests an address (see ipam/last_address.py).
-Docker 29 does not need that for addresses, but in parallel an application may start before its database.
+Before Docker 29, they get their last addresses only if one at a time requests an address (see
+ipam/last_address.py). From then on, Compose projects start side by side, each in its own order.
 Containers that a user stopped stay stopped, and so do those without a restart policy unless their start has
 just failed (see failure_times.py). Containers that failed because they need one of these follow it. The check
 runs whenever Docker or the router returns, and several times after that, because Docker keeps failing to
@@ -12,16 +12,19 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Sequence
+from contextlib import AbstractContextManager, AsyncExitStack
 from itertools import compress
 from typing import Any, Final
 
 from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.base.errors import DockerError
+from weave_cli.base.settings import is_older
 from weave_cli.daemon.tasks import wait_for_event
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_networks_using
-from weave_cli.engine.client import Docker
+from weave_cli.engine.client import Docker, read_info
 from weave_cli.engine.failed_starts import (
     FailedContainer,
     list_failed,
@@ -35,8 +38,10 @@ log = logging.getLogger(__name__)
 
 #: Seconds before each check. Docker waits 15 s for a driver that does not respond, for some containers twice.
 _PAUSES_S: Final = (0.0, 0.5, 1.0, 1.0, 2.0, 5.0, 10.0, 20.0, 30.0)
-#: Docker serializes most of a container's start, so more would not be faster.
-_MAX_PARALLEL: Final = 4
+#: Docker serializes much of a container's start, so more would not be faster.
+_MAX_PARALLEL: Final = 8
+#: From this version on, Docker's request for an address names the container.
+_NAMES_REQUESTS_SINCE: Final = "29.0"
 
 
 class ContainerRestarter:
@@ -48,24 +53,27 @@ class ContainerRestarter:
         monitor: RouterMonitor,
         *,
         drivers: Collection[str],
-        wait_until_connected: Callable[[str, Collection[str]], Coroutine[Any, Any, None]],
+        announce: Callable[[Collection[str]], AbstractContextManager[None]],
+        wait_until_connected: Callable[[str, int], Coroutine[Any, Any, None]],
         on_started: Callable[[str], Awaitable[None]],
         fingerprints: Collection[str] = (),
         pauses_s: Sequence[float] = _PAUSES_S,
     ) -> None:
         """Create a restarter, which is idle until it is woken.
 
-        wait_until_connected: takes a container ID and the IDs of the containers queued after it, and
+        announce: takes the IDs of the containers that are started within its context.
+        wait_until_connected: takes a container ID and the number of containers queued after it, and
         returns when that container is on its networks.
         """
         self._docker = docker
         self._monitor = monitor
         self._drivers = frozenset(drivers)
+        self._announce = announce
         self._wait_until_connected = wait_until_connected
         self._on_started = on_started
         self._fingerprints = fingerprints
         self._pauses_s = pauses_s
-        self._connecting = asyncio.Lock()
+        self._slots = asyncio.Semaphore(_MAX_PARALLEL)
         self._wake = asyncio.Event()
         #: What earlier checks have started while they skipped a busy container, which may need one of these.
         self._started_earlier: list[set[str]] = []
@@ -101,34 +109,50 @@ class ContainerRestarter:
         failed, dependents = await self._docker.read_many(
             lambda client: _list_wanted(client, self._drivers, self._fingerprints, started), resume
         )
-        limit = asyncio.Semaphore(_MAX_PARALLEL)
         for stage in list_stages((*failed, *dependents)):
             due = [entry for entry in stage if entry not in dependents or not entry.needs.isdisjoint(started)]
-            ids = [entry.id for entry in due]
-            results = await asyncio.gather(
-                *(self._start(entry, ids[position:], limit) for position, entry in enumerate(due, 1))
-            )
-            started |= list_keys(compress(due, results))
+            with self._announce([entry.id for entry in due]):
+                started |= list_keys(compress(due, await self._start_all(due)))
+
+    async def _start_all(self, due: Sequence[FailedContainer]) -> list[bool]:
+        """Returns whether each container was started."""
+        version = (await self._docker.call(read_info))["ServerVersion"]
+        has_one_queue = is_older(version, _NAMES_REQUESTS_SINCE)
+        queues: dict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        starts: list[asyncio.Task[bool]] = []
+        for position, entry in enumerate(due):
+            is_needed = (entry.dependencies.includes(earlier.dependencies) for earlier in due[:position])
+            queue = queues["" if has_one_queue else entry.dependencies.project]
+            start = self._start(entry, queue, [*compress(starts, is_needed)], len(due) - position - 1)
+            starts.append(asyncio.create_task(start))
+        return await asyncio.gather(*starts)
 
     async def _start(
-        self, failed: FailedContainer, waiting: Collection[str], limit: asyncio.Semaphore
+        self,
+        failed: FailedContainer,
+        queue: asyncio.Lock,
+        needed: Collection[asyncio.Task[bool]],
+        waiting: int,
     ) -> bool:
-        """Returns whether the container was started."""
+        """Start the container in its turn, after the `needed` starts have ended. Returns whether it runs."""
         is_started = False
-        async with limit:
-            try:
-                async with self._connecting:
+        try:
+            async with AsyncExitStack() as until_started:
+                async with queue:
+                    await asyncio.gather(*needed)
+                    await until_started.enter_async_context(self._slots)
                     starting = asyncio.create_task(self._docker.call(restart_failed, failed))
                     connected = asyncio.create_task(self._wait_until_connected(failed.id, waiting))
                     try:
                         await asyncio.wait((starting, connected), return_when=asyncio.FIRST_COMPLETED)
                     finally:
                         connected.cancel()
-                if is_started := await starting:
-                    _log_started(failed)
-                    await self._on_started(failed.id)
-            except DockerError as error:
-                log.warning("could not start container %s: %s", failed.name, error)
+                is_started = await starting
+            if is_started:
+                _log_started(failed)
+                await self._on_started(failed.id)
+        except DockerError as error:
+            log.warning("could not start container %s: %s", failed.name, error)
         return is_started
 
 

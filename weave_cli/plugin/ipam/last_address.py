@@ -86,14 +86,24 @@ class StartGuesser:
         self._table = table
         self._drivers = frozenset(drivers)
         self._expected = ""
-        self._waiting: Collection[str] = ()
+        self._waiting = 0
+        self._announced: Collection[str] = ()
         #: Addresses that were chosen without probing, by the container that they were meant for.
         self._assumed: dict[str, set[int]] = {}
         self._may_assume = True
 
     @contextmanager
-    def expect(self, container_id: str, waiting: Collection[str] = ()) -> Iterator[None]:
-        """Declare that the plugin is starting this container, and then those with the `waiting` IDs."""
+    def announce(self, container_ids: Collection[str]) -> Iterator[None]:
+        """Declare that the plugin is starting these containers, in any order."""
+        self._announced = container_ids
+        try:
+            yield
+        finally:
+            self._announced = ()
+
+    @contextmanager
+    def expect(self, container_id: str, waiting: int = 0) -> Iterator[None]:
+        """Declare which container is starting now, for engines that do not say, and how many follow it."""
         self._expected = container_id
         self._waiting = waiting
         try:
@@ -202,7 +212,7 @@ class StartGuesser:
                 raise UsageError(STARTS_LATER)
             return None
         may_assume = len(expected) == 1 and self._may_assume
-        if not may_assume or len(self._waiting) <= _BULK_START_THRESHOLD:
+        if not may_assume or self._waiting <= _BULK_START_THRESHOLD:
             try:
                 async with asyncio.timeout(_LIMIT_S):
                     return await self._find_starting(pool, {entry.container for entry in candidates})
@@ -244,10 +254,11 @@ class StartGuesser:
         ]
 
     def _is_left_to_partner(self, last: ContainerAddress) -> bool:
-        """Whether the plugin is starting this container, and next the one that it has yielded to."""
-        if not last.yielded_to or last.container != self._expected:
+        """Whether the plugin is starting this container, and also the one that it has yielded to."""
+        if not last.yielded_to or last.container not in self._announced:
             return False
-        return any(user.container in self._waiting for user in self._table.list_users(last.address))
+        users = {user.container for user in self._table.list_users(last.address)} - {last.container}
+        return not users.isdisjoint(self._announced)
 
     def _list_recent_candidates(self, pool: Pool) -> list[ContainerAddress]:
         """The candidates of the container that the plugin starts, and of the most recently stopped ones."""

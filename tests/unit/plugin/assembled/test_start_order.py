@@ -1,5 +1,7 @@
 """The plugin starts containers in the order of Compose's `depends_on`, and otherwise the oldest first."""
 
+import asyncio
+
 import pytest
 
 from tests.unit.plugin.assembled.test_recovery import fail_to_start
@@ -68,3 +70,32 @@ def test_dependencies_start_first(host, fail, containers, expected):
 )
 def test_a_sidecar_follows_its_owner(host, containers, expected):
     assert list_starts(host, containers, stop_plugin, {"a-side-1": "container:a-vpn-1"}) == expected
+
+
+@pytest.mark.parametrize(
+    ("version", "meanwhile"), [("29.0.0", ["b-db-1", "b-app-1"]), ("28.5.2", [])], ids=["29", "28"]
+)
+def test_a_slow_project_delays_others_only_before_docker_29(host, version, meanwhile):
+    containers = {"a-app-1": "db", "a-db-1": "", "b-app-1": "db", "b-db-1": ""}
+    host.engine.info["ServerVersion"] = version
+    host.launch()
+    for name, depends_on in containers.items():
+        host.docker.run(name, restart="always", Labels=make_labels(name, depends_on))
+    addresses = [host.docker.address(name) for name in containers]
+    host.docker.stop(*containers)
+    recover = stop_plugin(host, containers)
+    start = host.engine.start
+
+    async def start_slowly(container):
+        await asyncio.sleep(5 if container.name == "a-db-1" else 0)
+        await start(container)
+
+    started = []
+    host.engine.start = start_slowly
+    host.engine.on_start = lambda container: started.append(container.name)
+    recover()
+    host.wait(1)
+    assert started == meanwhile
+    host.wait(10)
+    assert [name for name in started if name.startswith("a-")] == ["a-db-1", "a-app-1"]
+    assert [host.docker.address(name) for name in containers] == addresses

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
+from contextlib import nullcontext
 from datetime import UTC, datetime, timedelta
 from typing import Any, cast
 
@@ -43,6 +44,7 @@ def with_restarter(
             FakeDocker(engine),
             monitor,
             drivers=("weavemesh", "weave"),
+            announce=lambda containers: nullcontext(),
             wait_until_connected=lambda container, waiting: asyncio.sleep(0.001),
             on_started=lambda container: asyncio.sleep(0),
             pauses_s=(0.0, 0.01, 0.01, 0.01),

@@ -143,7 +143,8 @@ def find(
             drivers=("weavemesh",),
             defers_starts=True,
         )
-        queued = [*map(str, range(waiting)), *(containers[key].id for key in then)]
+        queued = waiting + len(then)
+        announced = [containers[key].id for key in (expected, *then) if key]
         guesser.names = {container.id: key for key, container in containers.items()}
         guesser.stopping = containers["restarting"]
         guesser.locked, guesser.slow, guesser.is_busy = frozenset(locked), frozenset(slow), is_busy
@@ -157,7 +158,10 @@ def find(
                     await guesser.find_last_address(POOL)
                 containers["db"].is_running, containers["db"].addresses = True, {"net": db_address}
                 await guesser.verify(containers["db"].id)
-            with guesser.expect(containers[expected].id if expected else "", queued):
+            with (
+                guesser.announce(announced),
+                guesser.expect(containers[expected].id if expected else "", queued),
+            ):
                 last = await guesser.find_last_address(POOL, name)
                 return last and last.cidr
         finally:
