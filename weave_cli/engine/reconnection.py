@@ -8,7 +8,7 @@ which has no endpoint while it waits. Docker would end that loop at its next att
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final, NamedTuple
@@ -86,21 +86,53 @@ def _quote_csv(text: str) -> str:
     return '"{}"'.format(text.replace('"', '""')) if "," in text or '"' in text else text
 
 
+def list_missed_networks(client: Docker) -> set[str]:
+    """Return the only names for which `list_disconnected` or `list_stranded` can yield anything.
+
+    Each of those lists all stopped containers, which is too slow to repeat for every network.
+    """
+    network_names = _map_network_names(client)
+    return {
+        network
+        for row in _list_down(client)
+        for network in (read_mode(row), *read_networks(row))
+        if _has_removed(client, row, network, network_names) or _may_be_stranded(row, network)
+    }
+
+
+def _map_network_names(client: Docker) -> dict[str, str]:
+    return {row["Id"]: row["Name"] for row in list_network_rows(client)}
+
+
+def _list_down(client: Docker) -> Sequence[Facts]:
+    return list_container_rows(client, all=True, filters={"status": (*STOPPED_STATUSES, "restarting")})
+
+
+def _is_lost(client: Docker, row: Facts, network_names: Mapping[str, str]) -> bool:
+    return _needs_network_id(client) and is_pinned_to_removed(row, network_names)
+
+
+def _has_removed(client: Docker, row: Facts, network: str, network_names: Mapping[str, str]) -> bool:
+    entry = read_networks(row).get(network)
+    if entry is None:
+        return False
+    # One that never ran has no network ID yet, and joins the network of that name when it starts.
+    is_disconnected = bool(entry.get("NetworkID")) and entry["NetworkID"] not in network_names
+    return is_disconnected or _is_lost(client, row, network_names)
+
+
+def _may_be_stranded(row: Facts, network: str) -> bool:
+    entries = read_networks(row)
+    is_named = bool(entries) and network in (read_mode(row), *entries)
+    return row.get("State") == "exited" and is_named and not entries.get(network, {}).get("NetworkID")
+
+
 def list_disconnected(client: Docker, network: str) -> Iterator[DisconnectedContainer]:
     """Yield the containers whose network of that name is gone."""
-    network_names = {row["Id"]: row["Name"] for row in list_network_rows(client)}
-    rows = list_container_rows(client, all=True, filters={"status": (*STOPPED_STATUSES, "restarting")})
-    lost: dict[str, bool] = {}
-    for row in rows:
-        entry = read_networks(row).get(network)
-        if entry is None:
-            continue
-        is_lost = _needs_network_id(client) and is_pinned_to_removed(row, network_names)
-        # One that never ran has no network ID yet, and joins the network of that name when it starts.
-        is_disconnected = bool(entry.get("NetworkID")) and entry["NetworkID"] not in network_names
-        if is_lost or is_disconnected:
-            lost[row["Id"]] = is_lost
-    for details in inspect_rows(client, (row for row in rows if row["Id"] in lost)).details:
+    network_names = _map_network_names(client)
+    rows = [row for row in _list_down(client) if _has_removed(client, row, network, network_names)]
+    lost = {row["Id"]: _is_lost(client, row, network_names) for row in rows}
+    for details in inspect_rows(client, rows).details:
         if network not in read_networks(details):
             continue  # a command and the plugin may be reconnecting it at the same time
         is_restarting = details["State"]["Status"] == "restarting"
@@ -123,12 +155,7 @@ def list_stranded(client: Docker, network: str) -> Iterator[DisconnectedContaine
     A container that has not run since its last reconnection has no network ID either. One that was
     disconnected from all its networks stays down.
     """
-    rows = [
-        row
-        for row in list_container_rows(client, all=True, filters={"status": ("exited",)})
-        if read_networks(row) and network in (read_mode(row), *read_networks(row))
-        if not read_networks(row).get(network, {}).get("NetworkID")
-    ]
+    rows = [row for row in _list_down(client) if _may_be_stranded(row, network)]
     for details in inspect_rows(client, rows).details:
         if has_restart_policy(details) and _has_just_exited(details) and _has_missed_network(details):
             yield DisconnectedContainer(

@@ -19,6 +19,7 @@ from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.engine.events import Event, NetworkEvent
 from weave_cli.engine.failed_starts import OUTDATED_NETWORK
 from weave_cli.engine.networks import create_network, remove_network
+from weave_cli.engine.reconnection import list_missed_networks
 from weave_cli.host.netlink.ip_sockets import has_ipv6
 from weave_cli.net.container_isolation import isolates_containers
 from weave_cli.net.roles import Role, read_role
@@ -190,6 +191,8 @@ class SharedNetworks(NetworkKeeper):
             {net.id: net.name for net in networks if compare_with(net.name, net).refuses_starts}
         )
         existing = await self._remove_duplicates(networks)
+        if unchecked := (existing.keys() & defined) - self._reconnected:
+            self._reconnected |= unchecked - await self._docker.call(list_missed_networks)
         versions = {entry.name: entry.definition.version for entry in entries}
         copies = {}
         for name in sorted(wanted.keys() | existing.keys()):

@@ -94,3 +94,17 @@ def test_any_event_corrects_an_old_list_of_services(host):
     host.docker.create("other")
     host.wait(3)
     assert not host.report()["DNS"]["Services"]
+
+
+def test_the_plugins_start_lists_containers_as_often_with_2_and_10_networks(launched):
+    counts = []
+    for numbers in (range(1), range(1, 9)):
+        for number in numbers:
+            launched.create_network(f"net{number}", subnet=f"10.49.{number}.0/24")
+        launched.wait(3)
+        launched.plugin.stop()
+        launched.server.api.requests.clear()
+        launched.start_plugin()
+        launched.wait(3)
+        counts.append(sum("/containers/json" in line for line in launched.server.api.requests))
+    assert counts[1] <= counts[0] + 2  # the router's list may arrive during a comparison

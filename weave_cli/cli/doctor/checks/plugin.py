@@ -23,7 +23,7 @@ from weave_cli.engine.attachments import list_networks_using
 from weave_cli.engine.client import Docker, read_engine_facts
 from weave_cli.engine.facts import Facts, OurContainer, read_networks, read_row_name
 from weave_cli.engine.failed_starts import list_failed, list_failed_dependents
-from weave_cli.engine.reconnection import list_disconnected
+from weave_cli.engine.reconnection import list_disconnected, list_missed_networks
 from weave_cli.engine.start_order import list_keys, list_stages, select_dependents
 
 _OUR_SOCKETS: Final = (f"{MESH_DRIVER}.sock", f"{GLOBAL_DRIVER}.sock")
@@ -74,7 +74,8 @@ def check_plugin(context: CheckContext) -> Iterator[Finding]:
             why=f"it was removed; docker run --net={default} fails",
             fix=format_restart(plugin),
         )
-    for network in plugin_networks:
+    missed = list_missed_networks(client) if plugin_networks else ()
+    for network in (network for network in plugin_networks if network.name in missed):
         yield from _check_disconnected(context, network.name, is_default=network.name == default)
     yield from _check_endpoints(client, plugin_networks)
 
