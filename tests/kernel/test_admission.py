@@ -20,6 +20,7 @@ from weave_cli.cli.doctor.findings import Verdict
 from weave_cli.cli.doctor.firewall_facts import read_firewall
 from weave_cli.host.firewall.facts import FirewallFacts
 from weave_cli.host.firewall.own_rules import ensure_rules_without_router
+from weave_cli.router.dns.server.sockets import RESTART_MARKER
 
 _REFUSED = "it does not admit this host's public address"
 _ALONE = "OK  this host is the only one"
@@ -133,6 +134,23 @@ def test_introduced_hosts_stay_admitted_until_they_leave(public):
     assert two.stop() == 0
     eventually(lambda: not sends_frames(two.host, hub, container), lambda: logs_of(hub), timeout_s=60)
     assert scan(two.host, hub.host.address) == b"refused"
+
+
+@pytest.mark.parametrize("was_connected", [True, False], ids=["connected", "absent"])
+def test_a_host_without_addresses_stays_admitted_after_a_plain_launch(public, was_connected):
+    server, other = public(), public()
+    server.start(f"--allow-from={other.host.address}/32")
+    other.start(server.host.address)
+    wait_for_overlays(server, ["vxlan"])
+    if not was_connected:
+        assert other.stop() == 0
+        eventually(lambda: len(read(server)["Router"]["Peers"]) == 1, server.log)
+    assert server.stop() == 0
+    (server.state / RESTART_MARKER).unlink()  # a launch creates a new container
+    # Other peers make the router discard its address book, which also lacks most hosts of a large mesh.
+    server.start(*(["10.205.99.2"] if was_connected else []))
+    assert scan(other.host, server.host.address).startswith(b"weave")
+    assert sends_frames(other.host, server, server.host.container())
 
 
 def test_a_host_that_is_named_by_a_floating_address_uses_vxlan(public):

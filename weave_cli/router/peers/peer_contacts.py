@@ -34,6 +34,8 @@ _REFUSAL_LIFETIME_S: Final = 180.0
 _MAX_REFUSALS: Final = 200
 #: How long a silent host is listed. After that, it is reported only if it owns addresses.
 _SILENCE_LIFETIME_S: Final = 3600.0
+#: How long after a restart the neighbours are expected back. Go routers wait up to nine minutes to dial.
+_RETURN_S: Final = 600.0
 #: A larger change of the system time is a step, not a gradual adjustment.
 _CLOCK_STEP_S: Final = 2.0
 #: While a mesh forms, new contacts are written in batches, because each write waits for the disk.
@@ -108,11 +110,17 @@ class PeerContacts:
     _silences: dict[PeerName, _Silence] = field(default_factory=dict)
     """The silent neighbours, including those that have since left the mesh."""
     _saves: RateLimiter = field(default_factory=lambda: RateLimiter(0))
+    _expected: dict[PeerName, str] = field(default_factory=dict)
+    """The addresses of the last run's neighbours that own no addresses, and have not connected again."""
+    _expected_until: float = 0.0
 
     def restore(self) -> None:
         """Load the stored contacts. Call this at startup, before any peer is connected."""
         self._contacts = _decode_contacts(self.store.find_text(_KEY) or "{}")
-        self.forgotten({*self._contacts, *self.owners()})
+        owners = set(self.owners())
+        self._expected = {name: entry.address for name, entry in self._contacts.items() if name not in owners}
+        self._expected_until = self.clock() + _RETURN_S
+        self.forgotten({*self._contacts, *owners})
 
     def nicknames(self) -> dict[PeerName, str]:
         return {name: contact.nickname for name, contact in self._contacts.items() if contact.nickname}
@@ -123,14 +131,16 @@ class PeerContacts:
         return contact.address if contact else ""
 
     def list_addresses(self) -> set[str]:
-        """The last IP addresses of the peers that are in the mesh, or own addresses."""
+        """The last IP addresses of the peers that are in the mesh, are expected back, or own addresses."""
         owners = set(self.owners())
         contacts = self._contacts.items()
-        return {contact.address for name, contact in contacts if name in owners or self.is_known(name)}
+        addresses = {contact.address for name, contact in contacts if name in owners or self.is_known(name)}
+        return addresses.union(self._expected.values() if self.clock() < self._expected_until else ())
 
     def introduced(self, name: PeerName, nickname: str, ip: str) -> None:
         """Record an accepted connection with this peer."""
         self._refusals.pop(ip, None)
+        self._expected.pop(name, None)
         # A reinstalled host returns under another name.
         self._silences = {
             other: silence

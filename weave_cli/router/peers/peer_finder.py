@@ -43,7 +43,11 @@ class PeerFinder:
         self._stored = context.store.find_text(BOOK_KEY) or AddressBook().encode()
         self._book = AddressBook.decode(self._stored)
         if not context.resumes and self._book.targets.keys().isdisjoint(context.options.peers):
-            self._book = AddressBook()  # launched with other peers, or deliberately alone
+            # Launched with other peers, or with none. The host that all others dial has none, and without a
+            # password it must still admit them. It dials none of them, because it may be meant to be alone.
+            is_dialled = not (context.options.peers or context.options.password_file)
+            kept = self._book.neighbours if is_dialled else {}
+            self._book = AddressBook({name: entry._replace(is_local=False) for name, entry in kept.items()})
         self.channel.recall_departures(self._book.departed)
         self._reviews = RateLimiter(0.0)
         self._seen: object = None

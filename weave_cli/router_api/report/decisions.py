@@ -31,7 +31,7 @@ def advise_on_encryption() -> Fix:
 
 def advise_on_admission() -> Fix:
     """For a host that another one refuses. Behind NAT, it does not know the address that the other sees."""
-    when = "On that host, with this host's public address"
+    when = "On that host, with the public address from which this host sends"
     return advise_on_encryption() + decide(
         "Or keep the traffic unencrypted", "weave connect ADDRESS", when=when
     )

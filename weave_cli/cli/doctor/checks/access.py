@@ -5,13 +5,14 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from typing import TypeGuard
+from typing import Final, TypeGuard
 
 from weave_cli.base.control_socket import TcpChanges, control_socket
 from weave_cli.base.errors import UsageError
 from weave_cli.base.fixes import advise, decide
 from weave_cli.base.host_port import host_of, parse_host_port
 from weave_cli.base.plurals import format_count
+from weave_cli.base.settings import is_older
 from weave_cli.cli.doctor.checks.devices import read_missing_filters
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, note, ok, warning
@@ -27,6 +28,8 @@ from weave_cli.router_api.report.decisions import advise_on_encryption
 from weave_cli.router_api.report.reports import RefusedProgram
 from weave_cli.router_api.sync import RouterClient
 
+_FIRST_WITH_ADMISSION: Final = "0.11"
+
 
 def check_access(context: CheckContext) -> Iterator[Finding]:
     if _is_running(context.proxy):
@@ -34,12 +37,12 @@ def check_access(context: CheckContext) -> Iterator[Finding]:
     if _is_running(context.router):
         yield _check_api(context.router.command)
     if context.report and not context.report["Router"]["Encryption"]:
-        allowed = context.config.get("router", flags.ALLOW_FROM)
-        machines = f"with a private address, or in {allowed}," if allowed else "with a private address"
+        machines = _describe_admitted(
+            context.report["Version"], context.config.get("router", flags.ALLOW_FROM)
+        )
         yield note(
             "access.open-mesh",
-            f"the mesh is open to any machine {machines}"
-            f" that can reach port {context.report['Router']['Port']}",
+            f"the mesh is open to {machines} that can reach port {context.report['Router']['Port']}",
             why="without encryption, such a machine can join and reach the containers",
             fix=advise_on_encryption(),
         )
@@ -63,6 +66,13 @@ def _check_only_networks(context: CheckContext, listed: Sequence[str]) -> Iterat
             why="this host will accept the first definition that any host gives it",
             fix=advise(f"run 'weave network create {name}', or correct the list with 'weave relaunch'"),
         )
+
+
+def _describe_admitted(version: str, allowed: str | None) -> str:
+    """version: that of the running router, which stays the old one until an upgrade has succeeded."""
+    if is_older(version, _FIRST_WITH_ADMISSION):
+        return "any machine"
+    return "any machine with a private address" + (f", or in {allowed}," if allowed else "")
 
 
 def _is_running(daemon: OurContainer | None) -> TypeGuard[OurContainer]:
