@@ -14,11 +14,13 @@ from tests.kernel.routers import Router
 from tests.lab.isolation_probes import Namespace
 from tests.lab.networks.routed_traffic import Path, send_udp, transfer
 from weave_cli.base.names import IPV6_OPTION
-from weave_cli.host.firewall.facts import FirewallFacts
-from weave_cli.host.firewall.iptables import find_backend, for_ipv6, list_rules
+from weave_cli.host.firewall import own_rules
+from weave_cli.host.firewall.facts import Exposure, FirewallFacts
+from weave_cli.host.firewall.iptables import find_backend, for_ipv6, list_rules, restore
 from weave_cli.host.firewall.own_rules import ensure_rules_without_router, find_repairs, read_exposures
 from weave_cli.host.firewall.recorded_facts import with_router_facts
 from weave_cli.host.network import tear_down
+from weave_cli.net.addresses import parse_cidr
 
 _SUBNETS = ("10.48.8.0/24", "fd00:48::/64")
 _STRAYS = ("10.48.8.7", "fd00:48::7")
@@ -100,6 +102,17 @@ def test_only_listed_machines_reach_the_automatic_network(router: Callable[[], R
             client.settimeout(10)
             assert client.connect_ex((inner[index], 80)) == 0, "the operator's DNAT rule"
         host.run(f"{program} -w -D {rule} {forwarded}")
+    for program, index, public in (("iptables", 0, "203.0.113.9"), ("ip6tables", 1, "2001:db8:9::9")):
+        host.run(f"{program} -w -t nat -A OUTPUT -d {public} -j DNAT --to {inner[index]}")
+        family = (socket.AF_INET, socket.AF_INET6)[index]
+        with (
+            Namespace.named(container).socket(family, socket.SOCK_STREAM) as server,
+            Namespace.named(host.namespace).socket(family, socket.SOCK_STREAM) as client,
+        ):
+            server.bind((inner[index], 81))
+            server.listen()
+            client.settimeout(10)
+            assert client.connect_ex((public, 81)) == 0, "DNAT of the host's own connections"
     paths = [*((lan, container, ip) for ip in inner), *((lan, host.namespace, ip) for ip in own)]
     assert all(is_blocked(*path) for path in paths)
     assert local.ask("POST", f"{expose}?allow-from=192.0.2.0/24,2001:db8::/32")[0] == 204
@@ -117,6 +130,42 @@ def test_only_listed_machines_reach_the_automatic_network(router: Callable[[], R
     assert all(connects(*path) for path in paths), "the list is stored"
     assert local.ask("POST", expose)[0] == 204
     assert all(is_blocked(*path) for path in paths)
+
+    assert local.ask("POST", f"{expose}?allow-from={neighbours[1]}/128")[0] == 204
+    local.stop()
+    local.start("--ipv6-subnet=fd00:32::/64", "--ipalloc-range=10.32.0.0/16")
+    assert connects(lan, container, inner[1]), "a list with only IPv6"
+    local.stop()
+    # What `weave expose` does while the router is stopped, with or without a `weave hide` before it.
+    facts = FirewallFacts(exposures=(Exposure(parse_cidr(f"{own[0]}/16")),))
+    call_in(host.namespace, lambda: ensure_rules_without_router(facts))
+    assert all(is_blocked(*path) for path in paths)
+    local.start("--ipv6-subnet=fd00:32::/64", "--ipalloc-range=10.32.0.0/16")
+    assert all(is_blocked(*path) for path in paths), "the stored list does not return"
+
+
+@pytest.mark.parametrize("backend", BACKENDS)
+def test_a_kernel_without_reject_drops_stray_packets(
+    router: Callable[[], Router], backend: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    host = router().host
+    add_docker_rules(host, backend)
+    host.underlay.run_in(host.underlay.router, f"ip address add {_STRAYS[0]} dev lo")
+    path = (host.namespace, host.underlay.router, _STRAYS[0])
+    facts = FirewallFacts(network_subnets=(parse_cidr(_SUBNETS[0]),))
+    assert not is_blocked(*path)
+
+    def restore_without_reject(program: str, lines: list[str]) -> bool:
+        return restore(program, [line.replace("-j REJECT", "-j ABSENT") for line in lines])
+
+    with monkeypatch.context() as patch:
+        patch.setattr(own_rules, "restore", restore_without_reject)
+        assert call_in(host.namespace, lambda: own_rules.ensure_rules(facts))
+        assert not call_in(host.namespace, lambda: own_rules.ensure_rules(facts))
+    assert is_blocked(*path)
+    assert call_in(host.namespace, lambda: find_repairs(facts, backend)) == []
+    assert call_in(host.namespace, lambda: own_rules.ensure_rules(facts))
+    assert "-j REJECT" in host.run(f"{backend} -w -S WEAVE-STRAY")
 
 
 @pytest.mark.parametrize("backend", BACKENDS)

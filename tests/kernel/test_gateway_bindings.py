@@ -17,17 +17,18 @@ from weave_cli.host.network import tear_down
 _PREFIXES = {"172.18.0.": "/16", "fd00:18::": "/64 nodad"}
 
 
-def connect(local: Router, number: int) -> str:
+def connect(local: Router, number: int, *, has_ipv6: bool = True) -> str:
     """Add a container of the automatic network to docker_gwbridge, in the order that Docker uses."""
     host, run_in = local.host, local.host.underlay.run_in
     container = host.container()
     host.run(f"ip link add veth{number} master docker_gwbridge up type veth peer name eth1 netns {container}")
     run_in(container, f"ip link set eth1 address 02:42:00:00:00:0{number}")
     run_in(container, "sysctl -qw net.ipv6.conf.eth1.accept_dad=0 net.ipv6.conf.eth1.ndisc_notify=1")
-    for prefix, suffix in _PREFIXES.items():
-        run_in(container, f"ip address add dev eth1 {prefix}{number}{suffix}")
+    prefixes = [prefix for prefix in _PREFIXES if has_ipv6 or "." in prefix]
+    for prefix in prefixes:
+        run_in(container, f"ip address add dev eth1 {prefix}{number}{_PREFIXES[prefix]}")
     run_in(container, "ip link set eth1 up")
-    for prefix in _PREFIXES:
+    for prefix in prefixes:
         run_in(container, f"ip route add default via {prefix}1")
     eventually(lambda: "weave-gateway" in host.run(f"ip link show veth{number}"), local.log)
     return container
@@ -75,6 +76,17 @@ def test_a_container_cannot_use_the_addresses_of_another(local: Router) -> None:
     call_in(host.namespace, tear_down)
     assert "alias" not in host.run("ip link show veth3")
     assert connects(host.namespace, other, "172.18.0.2"), "a reset removes the filters"
+
+
+def test_a_container_without_ipv6_cannot_use_the_ipv6_address_of_another(local: Router) -> None:
+    host, run_in = local.host, local.host.underlay.run_in
+    owner, other = connect(local, 2), connect(local, 3, has_ipv6=False)
+    assert connects(host.namespace, owner, "fd00:18::2")
+    # Its neighbour solicitation for the gateway would replace the host's entry for that address.
+    run_in(other, "ip address add dev eth1 fd00:18::2/64 nodad")
+    assert is_blocked(other, host.namespace, "fd00:18::1")
+    assert "02:42:00:00:00:02" in host.run("ip neighbour show fd00:18::2")
+    assert connects(other, host.namespace, "172.18.0.1")
 
 
 def test_a_vpn_container_still_routes(local: Router) -> None:

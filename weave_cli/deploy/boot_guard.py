@@ -13,6 +13,7 @@ from typing import Final
 from weave_cli.base.directories import make_directory
 from weave_cli.base.errors import HostError, RouterError
 from weave_cli.base.host_files import on_host
+from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.base.reporter import Reporter
 from weave_cli.deploy.service_units import ROUTER_UNIT
 from weave_cli.host.netlink.route_conflicts import list_routed
@@ -65,6 +66,14 @@ def list_boot_guard_files() -> list[str]:
     return [_FILE] if own_files.is_ours(_FILE) else []
 
 
+def plan_boot_guard_removal(api: RouterClient, network: str) -> Iterator[PlannedAction]:
+    """What `update_boot_guard` removes once the host has left this network; empty for the automatic one."""
+    with suppress(RouterError):
+        for path in list_boot_guard_files():
+            if all(row["Network"] == network for row in api.send(list_exposures()) if row["Addresses"]):
+                yield removal("file", path)
+
+
 def remove_boot_guard() -> None:
     if own_files.is_ours(_FILE):
         with suppress(OSError):  # a read-only /etc
@@ -91,8 +100,8 @@ def _list_rules(subnets: Sequence[Cidr]) -> Iterator[str]:
     yield "-A WEAVE-BOOT -o weave+ -j RETURN"
     yield "-A WEAVE-BOOT -m conntrack --ctstate RELATED,ESTABLISHED --ctdir REPLY -j RETURN"
     for subnet in subnets:
-        # Only these routes take precedence over that of the exposure.
-        inner = (route for route in list_routed([subnet]) if route.prefix_len > subnet.prefix_len)
+        # Only these routes can take precedence over that of the exposure.
+        inner = (route for route in list_routed([subnet]) if route.prefix_len >= subnet.prefix_len)
         yield from (f"-I WEAVE-BOOT -d {route} -j RETURN" for route in inner)
         yield f"-A WEAVE-BOOT -d {subnet} -j DROP"
     yield "-I POSTROUTING -j WEAVE-BOOT"

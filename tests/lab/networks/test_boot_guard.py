@@ -50,6 +50,7 @@ def test_no_packet_leaves_before_the_router_runs(lab, spare_host):
     host.run("weave launch --proxy=false && weave network create --ipv6 logs", timeout=300)
     assert not host.run(_UNITS)
     host.run("ip route add 10.40.0.0/24 dev eth0 && weave expose --network logs && weave expose 10.40.0.1/16")
+    host.run("ip route add 10.41.0.0/24 dev eth0 && weave expose 10.41.0.1/24")
     collector = run(host, "collector", "logs")
     addresses = [*(to(collector, family)[1] for family in FAMILIES), "10.40.9.9"]
     host.run(
@@ -66,6 +67,7 @@ def test_no_packet_leaves_before_the_router_runs(lab, spare_host):
     assert send(host, addresses[0], "talker"), "the host drops it later"
     assert count_leaks(host) == [0, 0]
     assert send(host, "10.40.0.9") and count_leaks(host) == [1, 0], "the operator's route"
+    assert send(host, "10.41.0.9"), "a route to the whole subnet, as to a LAN"
 
     host.run("docker start weave")
     until(lambda: "weaveex-" in host.run("ip route"), 60, "the exposure is restored")
@@ -76,7 +78,9 @@ def test_no_packet_leaves_before_the_router_runs(lab, spare_host):
     assert "WEAVE-BOOT" not in host.run("iptables -w -t mangle -S; ip6tables -w -t mangle -S")
     assert list_problems(host, "firewall", "expose", "devices", "leftovers") == []
 
-    host.run("weave hide 10.40.0.1/16")
+    assert "weave-boot-guard" not in host.run("weave hide --dry-run 10.40.0.1/16")
+    host.run("weave hide 10.40.0.1/16 10.41.0.1/24")
+    assert "weave-boot-guard" in host.run("weave hide --dry-run --network logs")
     assert "10.40." not in host.run(f"{_UNITS} | xargs cat")
     host.run("docker rm -f talker collector && weave hide --network logs")
     assert not host.run(_UNITS)

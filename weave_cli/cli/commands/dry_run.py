@@ -12,6 +12,7 @@ from weave_cli.base.errors import RouterError
 from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, GUEST_LINK
 from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.base.settings import Settings
+from weave_cli.deploy.boot_guard import plan_boot_guard_removal
 from weave_cli.deploy.status import read_report
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
@@ -68,6 +69,8 @@ def plan_hide(settings: Settings, specs: Sequence[AddressSpec]) -> Iterator[Plan
             yield removal("address", str(exposure.cidr), f"from {BRIDGE}")
     if after != before:  # otherwise the command does not need iptables
         yield from _plan_rule_removal(firewall_facts(settings, before), firewall_facts(settings, after))
+    if not after:
+        yield from plan_boot_guard_removal(api, "")
     unused = list_unused(cidrs, (exposure.cidr for exposure in after))
     yield from _plan_address_release(api, settings, EXPOSE_OWNER, unused, allocated)
 

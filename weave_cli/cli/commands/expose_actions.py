@@ -205,10 +205,8 @@ def _release_unused(
 
 def _expose_without_router(bridge: HostBridge, cidr: Cidr, reporter: Reporter, *, masquerades: bool) -> None:
     bridge.add(cidr, reporter)
-    others = {exposure.cidr: exposure for exposure in bridge.list_exposures()}
-    # The admitted machines stay, because the router would restore them.
-    exposure = others.pop(cidr, Exposure(cidr))._replace(masquerades=masquerades)
-    bridge.set_rules((*others.values(), exposure))
+    others = [exposure for exposure in bridge.list_exposures() if exposure.cidr != cidr]
+    bridge.set_rules((*others, Exposure(cidr, masquerades)))
 
 
 def _hide_without_router(bridge: HostBridge, cidr: Cidr) -> None:

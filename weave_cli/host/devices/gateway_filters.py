@@ -78,7 +78,9 @@ def describe_gateway_filters(alias: str) -> Filters:
 def _make_source_rules(mac: int, cidrs: Sequence[Cidr]) -> Rules:
     cidrs4 = [cidr for cidr in cidrs if not isinstance(cidr, Cidr6)]
     cidrs6 = [cidr for cidr in cidrs if isinstance(cidr, Cidr6)]
-    cidrs6.append(Cidr6(derive_link_local(mac), LINK_LOCAL.prefix_len))
+    # A container that has turned IPv6 off does not show the bridge's subnet, but can still send raw packets.
+    has_subnet6 = any(cidr.address not in LINK_LOCAL.network for cidr in cidrs6)
+    cidrs6.append(Cidr6(derive_link_local(mac), LINK_LOCAL.prefix_len if has_subnet6 else 0))
     discovery = make_discovery_rules(mac, [cidr.address for cidr in cidrs6])
     return (
         require(SOURCE_MAC.equals(mac)),

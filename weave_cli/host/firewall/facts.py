@@ -66,6 +66,8 @@ class FirewallFacts:
     """Whether iptables may drop all packets that it sees between two containers on docker_gwbridge."""
     has_mangle: bool = True
     """Whether iptables can use that table. It cannot if nft has created one of the same name."""
+    has_reject: bool = True
+    """Whether the kernel has the target REJECT, which Docker does not need."""
     docker_bridges: tuple[str, ...] = ()
     """The current bridges of all Docker networks."""
     foreign_bridges: tuple[str, ...] = ()

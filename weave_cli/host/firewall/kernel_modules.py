@@ -23,7 +23,6 @@ _MODULES: Final = {
     "DNAT": "xt_nat",
     "SNAT": "xt_nat",
     "MARK": "xt_mark",
-    "REJECT": "ipt_REJECT",
 }
 
 
@@ -44,6 +43,5 @@ def find_missing_modules(stderr: str) -> list[str]:
     if table := _LEGACY_TABLE.search(stderr):
         return [f"{table[1]}_tables", f"{table[1]}table_{table[2]}"]
     extensions = (match[1] or match[2] for match in _EXTENSION.finditer(stderr))
-    modules = {**_MODULES, "REJECT": "ip6t_REJECT"} if "ip6tables" in stderr else _MODULES
     # iptables takes a missing chain for a target.
-    return sorted({modules.get(name, f"xt_{name}") for name in extensions if name != "WEAVE"})
+    return sorted({_MODULES.get(name, f"xt_{name}") for name in extensions if name != "WEAVE"})

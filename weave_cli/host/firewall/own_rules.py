@@ -32,6 +32,8 @@ from weave_cli.host.firewall.iptables import (
 from weave_cli.host.firewall.nftables import GATEWAY_TABLE, list_chain_names
 from weave_cli.host.firewall.plans import in_table, plan_removal, plan_repair
 from weave_cli.host.firewall.recorded_facts import (
+    drops_strays,
+    has_admission_rules,
     has_gateway_guard,
     is_masqueraded,
     masquerades_dnat,
@@ -44,7 +46,7 @@ from weave_cli.host.netlink.links import find_link, list_addresses
 from weave_cli.host.netlink.route_conflicts import list_routed
 from weave_cli.host.netlink.routes import has_next_hop_on
 from weave_cli.host.system.own_addresses import list_ipv6_addresses
-from weave_cli.net.addresses import Cidr6
+from weave_cli.net.addresses import Cidr, Cidr6
 from weave_cli.net.ipv6 import list_derived_addresses
 
 log = logging.getLogger(__name__)
@@ -53,7 +55,15 @@ log = logging.getLogger(__name__)
 def ensure_rules(facts: FirewallFacts, *, ipv6: bool = False) -> bool:
     """Create or repair our chains and jumps, and return whether anything changed. Cheap if nothing did."""
     backend = find_backend()
-    if not apply_rules(for_ipv6(backend) if ipv6 else backend, _with_host_state(facts, backend, ipv6=ipv6)):
+    program = for_ipv6(backend) if ipv6 else backend
+    facts = _with_host_state(facts, backend, ipv6=ipv6)
+    try:
+        has_changed = apply_rules(program, facts)
+    except HostError:  # not every iptables says which target is missing
+        if not facts.list_overlay_subnets(ipv6=ipv6):
+            raise
+        has_changed = apply_rules(program, replace(facts, has_reject=False))
+    if not has_changed:
         return False
     for exposure in facts.isolated_exposures:
         if exposure.allow_from and isinstance(exposure.cidr, Cidr6) == ipv6 and find_link(exposure.device):
@@ -67,7 +77,7 @@ def ensure_rules_without_router(facts: FirewallFacts) -> None:
     facts = with_router_facts(facts, list_rules(backend), listing6 := list_rules(for_ipv6(backend)))
     ensure_rules(facts)
     if "-N WEAVE-INPUT" in listing6:
-        ensure_rules(_with_ipv6_exposures(facts, listing6), ipv6=True)
+        ensure_rules(_with_ipv6_exposures(facts), ipv6=True)
 
 
 def plan_chains(facts: FirewallFacts) -> tuple[Chain, ...]:
@@ -82,29 +92,40 @@ def find_repairs(facts: FirewallFacts, backend: str, *, ipv6: bool = False) -> l
     program = for_ipv6(backend) if ipv6 else backend
     listings = {table: list_rules(program, table) for table in REQUIRED_TABLES}
     facts = replace(facts, network_subnets=read_network_subnets(listings[FILTER]))
-    facts = replace(_with_ipv6_exposures(facts, listings[FILTER]), mesh_address=read_mesh_address(backend))
+    facts = replace(_with_ipv6_exposures(facts), mesh_address=read_mesh_address(backend))
     facts = _with_host_state(facts, backend, ipv6=ipv6)
     # These rules follow a sysctl, which a stopped router or one of an earlier release does not watch.
     facts = replace(
         facts,
         guards_gateway=has_gateway_guard(listings[FILTER]),
         filters_bridges=not masquerades_dnat(listings[NAT]),
+        has_reject=not drops_strays(listings[FILTER]),
     )
     chains = wanted_chains(facts, ipv6=ipv6)
     return [line for table, listing in listings.items() for line in plan_repair(listing, chains, table)]
 
 
 def read_exposures() -> tuple[Exposure, ...]:
-    """Return the host's addresses on the bridge `weave`, with the settings that their IPv4 rules show."""
+    """Return the host's addresses on the bridge `weave`, with the settings that their rules show."""
     bridge = find_link(BRIDGE)
     if bridge is None or not (cidrs := list_addresses(bridge)):
         return ()
     backend = find_backend()
     nat, listing = list_rules(backend, NAT), list_rules(backend)
-    return tuple(
-        Exposure(cidr, is_masqueraded(cidr.subnet, nat), read_admitted(cidr.subnet, listing))
-        for cidr in cidrs
-    )
+    exposures = []
+    for cidr in cidrs:
+        sources = read_admitted(cidr.subnet, listing)
+        for cidr6 in _list_ipv6_counterparts(cidr):
+            sources += read_admitted(cidr6.subnet, list_rules(for_ipv6(backend)))
+        exposures.append(Exposure(cidr, is_masqueraded(cidr.subnet, nat), sources))
+    return tuple(exposures)
+
+
+def list_closed_exposures() -> list[Cidr]:
+    """Return the host's addresses on the bridge `weave` whose rules admit no other machine."""
+    if not has_admission_rules(list_rules(find_backend())):
+        return []
+    return [exposure.cidr for exposure in read_exposures() if not exposure.allow_from]
 
 
 def read_mesh_address(backend: str) -> str | None:
@@ -181,14 +202,18 @@ def _with_host_state(facts: FirewallFacts, backend: str, *, ipv6: bool) -> Firew
     )
 
 
-def _with_ipv6_exposures(facts: FirewallFacts, listing6: Sequence[str]) -> FirewallFacts:
+def _with_ipv6_exposures(facts: FirewallFacts) -> FirewallFacts:
     """Add the IPv6 addresses that the router gave the bridge. Commands know only the IPv4 exposures."""
+    derived = (
+        exposure._replace(cidr=cidr)
+        for exposure in facts.exposures
+        for cidr in _list_ipv6_counterparts(exposure.cidr)
+    )
+    return replace(facts, exposures=(*facts.exposures, *derived))
+
+
+def _list_ipv6_counterparts(exposed: Cidr) -> list[Cidr]:
     present = [
         entry.cidr for entry in list_ipv6_addresses() if entry.device == BRIDGE and not entry.is_link_local
     ]
-    derived = (
-        exposure._replace(cidr=cidr, allow_from=read_admitted(cidr.subnet, listing6))
-        for exposure in facts.exposures
-        for cidr in list_derived_addresses(present, [exposure.cidr])
-    )
-    return replace(facts, exposures=(*facts.exposures, *derived))
+    return list_derived_addresses(present, [exposed])

@@ -81,6 +81,16 @@ def read_admitted(subnet: Cidr, listing: Sequence[str]) -> tuple[Cidr, ...]:
     return tuple(parse_any_cidr(source) if source else type(subnet)(0, 0) for source in sources)
 
 
+def has_admission_rules(listing: Sequence[str]) -> bool:
+    """Whether `read_admitted` can tell anything. It cannot after a flush."""
+    return "-A WEAVE-ADMITTED -j DROP" in listing
+
+
+def drops_strays(listing: Sequence[str]) -> bool:
+    """Whether the output of `iptables -S` has the rules for a kernel without the target REJECT."""
+    return any(line.startswith("-A WEAVE-STRAY ") and line.endswith(" -j DROP") for line in listing)
+
+
 def has_gateway_guard(listing: Sequence[str]) -> bool:
     """Whether the output of `iptables -S` has the rule that `guards_gateway` adds."""
     start = f"-A WEAVE-FORWARD -i {DOCKER_GATEWAY_BRIDGE} -o {DOCKER_GATEWAY_BRIDGE} "

@@ -152,7 +152,8 @@ class _Strays:
             *([] if facts.foreign_bridges else ["br-+"]),
         ]
         self.not_bridged: str = "-m physdev ! --physdev-is-bridged " if facts.has_br_netfilter else ""
-        self.no_route: str = "icmp6-no-route" if ipv6 else "icmp-net-unreachable"
+        error = "icmp6-no-route" if ipv6 else "icmp-net-unreachable"
+        self.no_route: str = f"REJECT --reject-with {error}" if facts.has_reject else "DROP"
         self.filters_output: bool = bool(subnets) or (ipv6 and facts.clear_sources is not None)
         self.never: bool = False
 

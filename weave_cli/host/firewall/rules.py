@@ -146,7 +146,8 @@ RULES: Final = """
 # (IP_FREEBIND).
 -A WEAVE-OUTPUT -p udp -m udp --dport {udp_port} -m owner --socket-exists ! --uid-owner 0 \
 -m addrtype ! --src-type LOCAL -j DROP  if ipv6 and password
--A WEAVE-OUTPUT {to_overlay}-j WEAVE-STRAY
+# After a DNAT, this chain still sees the device of the route to the original destination.
+-A WEAVE-OUTPUT {to_overlay}-m conntrack ! --ctstate DNAT -j WEAVE-STRAY
 
 # Without a route to a network, its packets would leave unencrypted by the default route. Only chains that
 # 0.10.3 also has jump here, so a rollback disables this chain.
@@ -157,8 +158,8 @@ RULES: Final = """
 -A WEAVE-STRAY -p tcp -m tcp --dport {mesh_port} -j RETURN
 -A WEAVE-STRAY -m conntrack --ctstate RELATED,ESTABLISHED --ctdir REPLY -j RETURN
 -A WEAVE-STRAY -d {routed} -j RETURN
--A WEAVE-STRAY -d {network_subnet} -m comment --comment "weave: network" -j REJECT --reject-with {no_route}
--A WEAVE-STRAY -d {exposed} -j REJECT --reject-with {no_route}
+-A WEAVE-STRAY -d {network_subnet} -m comment --comment "weave: network" -j {no_route}
+-A WEAVE-STRAY -d {exposed} -j {no_route}
 
 # Neighbouring hosts can also send packets to the address of Docker's bridge.
 :WEAVE-DNS-GUARD  if dns

@@ -48,6 +48,7 @@ KNOWN_TO_COMMANDS = {
     "filters_bridges": st.booleans(),
     "guards_gateway": st.booleans(),
     "has_mangle": st.booleans(),
+    "has_reject": st.booleans(),
 }
 #: Commands remove the chain WEAVE-DNS, which redirects queries to a weaveDNS that is not running.
 LOST = {
