@@ -22,6 +22,7 @@ _BARE_TASKS = {
     "plugin/gateway_keeper.py:_wait_for_bridge": _SHARED,
     "plugin/ipam/last_address.py:_is_docker_starting": _SHARED,
     "plugin/failed_starts/container_restarter.py:_start": _AWAITED,
+    "plugin/failed_starts/container_restarter.py:_start_all": "the function waits for its tasks",
     "proxy/http/connection.py:_await_client": _AWAITED,
     "proxy/http/connection.py:_relay_http2": _AWAITED,
     "proxy/http/relay.py:run": _AWAITED,
