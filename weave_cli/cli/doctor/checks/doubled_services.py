@@ -34,12 +34,20 @@ def _list_copies(
     networks = {endpoint.network_id for endpoint in own.endpoints}
     for other in records:
         is_alike = other.service == own.service and {e.network_id for e in other.endpoints} == networks
-        if is_alike and other.project not in ("", own.project):
+        if is_alike and other.project not in ("", own.project) and _are_related(own, other, records):
             clients = (
                 each for each in records if each.project == other.project and each.service != own.service
             )
             if any((client.id in local or other.id in local) and _reaches(client, own) for client in clients):
                 yield other
+
+
+def _are_related(own: ContainerRecord, other: ContainerRecord, records: Sequence[ContainerRecord]) -> bool:
+    """If each project has a service that the other lacks, they merely both use a name such as `app`."""
+    first, second = (
+        {each.service for each in records if each.project == one.project} for one in (own, other)
+    )
+    return first <= second or second <= first
 
 
 def _reaches(client: ContainerRecord, server: ContainerRecord) -> bool:

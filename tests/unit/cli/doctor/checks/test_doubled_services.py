@@ -43,6 +43,7 @@ def test_a_pair_is_found_once(case):
         {"is_writable": False},
         {"networks": ["shop", "private"]},
         {"local": ["new-db", "old-db"]},
+        {"local": ["blog-db", "blog-php", "wiki-db", "wiki-node"]},
         {"local": ["new-db", "new-app"], "remote": ["old-db", "old-app"]},
     ],
     ids=str,
