@@ -65,13 +65,14 @@ _COMMANDS_THAT_MUST_FAIL: Final = (
     f"cp -r . ../copy && cd ../copy && {_UP}",
     f'mv ../placement ../renamed && cd ../renamed && trap "mv ../renamed ../placement" EXIT && {_UP}',
 )
+_WITHOUT_OVERRIDE: Final = "mkdir -p ../copy/placement && cp compose.yaml $_ && cd $_"
 _AS_USER: Final = "setpriv --reuid=1000 --regid=1000 --groups=$(stat -c %g /var/run/docker.sock)"
 
 
 @pytest.fixture
 def pair(joined_pair: Pair) -> Iterator[Pair]:
-    for host in joined_pair:
-        compose_plugin.install(host)
+    for host, version in zip(joined_pair, ("5", compose_plugin.DEBIAN_13), strict=True):
+        compose_plugin.install(host, version)
         write(host, "compose.yaml", _PROJECT)
     yield joined_pair
     for host in joined_pair:
@@ -139,6 +140,9 @@ def test_web_keeps_its_database(pair: Pair) -> None:
     run(far, f"weave place db && {_UP}")
     wait_for_copies(near, "db", 1)
     assert "has data and a container on host2" in refuse(near, "weave place web db")
+    write(near, _OVERRIDE, run(far, f"cat {_OVERRIDE}"))  # as if the whole directory were copied now
+    assert "has data and a container on host2" in refuse(near, "weave place web db")
+    run(near, f"rm {_OVERRIDE}")
     assert "+      replicas: 0" in run(near, f"weave place --dry-run web && test ! -e {_OVERRIDE}")
     run(near, "weave place web")
     for command in (_UP, *_USUAL_COMMANDS):
@@ -203,6 +207,7 @@ def test_overrides_that_were_written_by_hand(pair: Pair) -> None:
         run(host, _UP)
     store(far, "original")
     wait_for_copies(near, "db", 1)
+    assert "db is on network shop" in refuse(near, f"{_WITHOUT_OVERRIDE} && weave place web")
     run(near, "docker compose -f compose.yaml up -d db")
     assert diagnose(near) == {"containers.stray-copy": "warning", "dns.project": "warning"}
     run(near, "docker compose -f compose.yaml up -d --force-recreate web")
@@ -230,7 +235,10 @@ def test_internal_network_on_a_host_with_only_networks(spare_pair: Pair) -> None
     for host in spare_pair:
         compose_plugin.install(host)
         write(host, "compose.yaml", _INTERNAL_PROJECT)
-    run(far, f"chown -R 1000:1000 . $DOCKER_CONFIG && {_AS_USER} weave place db && {_UP}")
+    run(
+        far, f"chown -R 1000 . $DOCKER_CONFIG && chmod 640 compose.yaml && {_AS_USER} weave place db && {_UP}"
+    )
+    assert run(far, "stat -c %u:%g:%a compose.yaml") == "1000:0:640"  # the user is not in that group
     store(far, "original")
     assert far.sh("docker exec placement-db-1 ping -c1 -W1 $HOST2").status != 0
 
@@ -275,3 +283,10 @@ def test_a_project_with_its_own_settings_keeps_them(pair: Pair) -> None:
 
     write(host, "docker-compose.override.yml", "services:\n  web: &web {init: true}\n  tool: {<<: *web}\n")
     assert "YAML anchor" in refuse(host, "weave place tool")
+
+    run(host, "docker compose --profile tools down -t0 && rm docker-compose.* .env && mkdir files")
+    write(host, "files/value", "original")
+    external = "networks:\n  default: {external: true, name: shop}\n"
+    write(host, "compose.yaml", _PROJECT.replace("data:/data", "./files:/data") + external)
+    assert "its data is in /tmp/placement/files" in host.sh("cd /tmp/placement && weave place web").stderr
+    assert "no network of its own to carry the guard" in run(host, "weave place web db 2>&1")

@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence, Set
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import UsageError
 from weave_cli.base.escaping import escape_line
+from weave_cli.base.interrupts import INCOMPLETE, Interrupted
 from weave_cli.base.names import MESH_NETWORK
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.framework.location import Needs, runs_remotely
@@ -65,16 +66,20 @@ def place(here: Set[str], *, force: bool, guard: bool | None, dry_run: bool) -> 
     texts = placement.render()
     placement.verify(_read_result(project, texts))
     output = get_output()
-    for warning in (*risks, *_list_cut_off(placement, shared)):
+    for warning in (*risks, *_list_cut_off(placement, shared), *_check_guard(placement)):
         output.notice(f"WARNING: {escape_line(warning)}.")
     if not dry_run:
         for file in texts:
             file.check_writable()
-        for network in networks:
-            provide(network, settings, exists=network.name in shared)
-        if any(network.config.get("internal") and network.name not in shared for network in networks):
-            placement = plan(_read_shared(settings))  # its name server's address was not known yet
-            texts = placement.render()
+        try:
+            for network in networks:
+                provide(network, settings, exists=network.name in shared)
+            if any(network.config.get("internal") and network.name not in shared for network in networks):
+                placement = plan(_read_shared(settings))  # its name server's address was not known yet
+                texts = placement.render()
+        except Interrupted as interruption:
+            interruption.outcome = INCOMPLETE  # a network may exist, but no file is written yet
+            raise
         project.write(texts, lambda: placement.verify(read_config()))
     for name in (network.name for network in networks if network.name not in shared):
         output.show(f"{'Would create' if dry_run else 'Created'} network {name}.")
@@ -173,6 +178,16 @@ def _list_cut_off(placement: Placement, shared: Mapping[str, Definition]) -> Ite
         }:
             if joined.isdisjoint(project.services[other].get("networks", ())):
                 yield f"{name} depends on {other}, but shares no weave network with it"
+
+
+def _check_guard(placement: Placement) -> Iterator[str]:
+    project = placement.project
+    keys = {network.key for network in placement.networks}
+    if placement.has_guard and keys.isdisjoint(project.base["networks"]):
+        yield (
+            f"{project.file.name} has no network of its own to carry the guard, so 'docker compose -f'"
+            " still starts all services here"
+        )
 
 
 def _format_diff(file: ProjectFile, text: str) -> str:

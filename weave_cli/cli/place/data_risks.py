@@ -23,7 +23,8 @@ from weave_cli.router_api.report.reports import Report
 MOVE_HINT: Final = (
     "To move a service, stop it on its old host, and copy its volumes and directories to the new one. Then"
     " place the project with --force and run 'docker compose up -d', first on the old host.\n"
-    "If the result is what you want, as with replicas that each have their own data, add --force."
+    "If the result is what you want, as with replicas that each have their own data, or a directory that is"
+    " only a copy, add --force."
 )
 
 
@@ -64,12 +65,12 @@ class DataRisks:
             row["Labels"][SERVICE_LABEL] for row in self._own if shared.intersection(read_networks(row))
         }
         placed = {name for name in (*(self._project.known or ()), *joined) if is_on(services.get(name, {}))}
-        risks = [*self._check_identity(), *self._check_neighbours()]
+        risks = [*self._check_identity(), *self._check_neighbours(), *self._check_other_hosts()]
         for name in services:
             if name not in here:
-                risks += self._check_leaving(name, was_placed=name in placed)
-            elif name not in placed:
-                risks += self._check_arriving(name)
+                risks += self._check_leaving(name)
+            elif name not in placed & joined:  # the override alone may be a copy of another host's
+                risks += self._check_arriving(name, was_placed=name in placed)
         for name in sorted(here):
             for other in sorted(services.keys() - here):
                 is_known = name in placed and not is_on(services[other])
@@ -90,7 +91,10 @@ class DataRisks:
                 ):
                     yield f"the project was started with {file}, which Compose reads only with -f"
         for name in sorted(names - {project.name}):
-            yield f"the project was renamed; to keep its volumes, add COMPOSE_PROJECT_NAME={name} to .env"
+            yield (
+                f"project {name} has used the same files; if that is this project's former name, add"
+                f" COMPOSE_PROJECT_NAME={name} to .env to keep its volumes; if not, give --no-guard too"
+            )
 
     def _check_neighbours(self) -> Iterator[str]:
         """Other projects must neither be left behind on an old network, nor be found on a new one."""
@@ -107,27 +111,39 @@ class DataRisks:
             if self._project.name not in users and (other := max(users, default="")):
                 yield f"the shared network {network.name} is in use by project {other}"
 
-    def _check_leaving(self, name: str, *, was_placed: bool) -> Iterator[str]:
+    def _check_other_hosts(self) -> Iterator[str]:
+        """A hand-written override on another host may have chosen another name for a network."""
+        project = self._project
+        known = {config["name"] for config in project.config["networks"].values()}
+        known |= {network.name for network in self._networks}
+        for record in self._report["DNS"].get("Containers", ()):
+            if record.get("Project") != project.name or record["Origin"] == self._report["Router"]["Name"]:
+                continue
+            keys = project.services.get(record["Service"], {}).get("networks", ())
+            used = {endpoint["Network"] for endpoint in record["Endpoints"]}
+            for network in self._networks:
+                if network.is_new and network.key in keys and network.name not in used and used - known:
+                    yield (
+                        f"{record['Service']} is on network {min(used - known)} on another host, not on"
+                        f" {network.name}; copy the section 'networks' from that host's override"
+                    )
+
+    def _check_leaving(self, name: str) -> Iterator[str]:
         service = self._project.services[name]
         if any(keeps_data(row) for row in self._own if row["Labels"][SERVICE_LABEL] == name):
             yield f"{name} would be turned off, but its container on this host has data"
         elif is_on(service):  # after `docker compose down`
             for source in sorted(_list_data(service, service)):
                 volume = self._project.config.get("volumes", {}).get(source)
-                # Before the first placement, a directory may be a mere copy of another host's.
-                if (
-                    inspect_volume(self._docker, volume["name"])
-                    if volume
-                    else was_placed and os.path.isdir(source)
-                ):
+                if inspect_volume(self._docker, volume["name"]) if volume else _has_files(source):
                     yield f"{name} would be turned off, but its data is in {source} on this host"
 
-    def _check_arriving(self, name: str) -> Iterator[str]:
+    def _check_arriving(self, name: str, *, was_placed: bool) -> Iterator[str]:
         if not self._has_data(self._project.services[name]):
             return
         if hosts := list_other_hosts(self._report, self._project.name, name):
             yield f"{name} would be turned on, but it has data and a container on {', '.join(hosts)}"
-        elif absent := _list_absent_hosts(self._report):
+        elif not was_placed and (absent := _list_absent_hosts(self._report)):
             yield f"{name} would be turned on, but its data may be on an absent host: {', '.join(absent)}"
 
     def _has_data(self, service: Config) -> bool:
@@ -142,6 +158,14 @@ class DataRisks:
             or _list_data(service, service)
             or (image and (image.get("Config") or {}).get("Volumes"))
         )
+
+
+def _has_files(directory: str) -> bool:
+    try:
+        with os.scandir(directory) as entries:
+            return any(entries)
+    except OSError as error:  # only a database's own user may be able to read its directory
+        return not isinstance(error, FileNotFoundError)
 
 
 def _list_data(first: Config, second: Config) -> set[str]:

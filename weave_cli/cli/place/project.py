@@ -10,7 +10,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Final
 
-from weave_cli.base.atomic_files import replace_file, rewrite_file
+from weave_cli.base.atomic_files import replace_file, rewrite_file, sync_path
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import UsageError
 from weave_cli.base.interrupts import FINISHED, undone_by, uninterruptible
@@ -66,7 +66,7 @@ class ProjectFile:
 
     def restore(self) -> None:
         if self.exists:
-            rewrite_file(self.path, self.text.encode())
+            _overwrite(self.path, self.text.encode())
         else:
             self.path.unlink()
 
@@ -106,7 +106,7 @@ class Project:
                 if ProjectFile(file.name).text != file.text:
                     raise ProjectError(f"{file.name} was changed meanwhile", hint="Run the command again.")
                 try:
-                    (rewrite_file if file.exists else self._create)(file.path, text.encode())
+                    (_overwrite if file.exists else self._create)(file.path, text.encode())
                 except OSError as error:
                     raise ProjectError(f"cannot write {file.name}: {error.strerror}") from error
                 stack.enter_context(undone_by(file.restore))
@@ -117,6 +117,16 @@ class Project:
         model = self.file.path.stat()
         owner = (model.st_uid, model.st_gid) if os.geteuid() == 0 else None
         replace_file(path, content, mode=model.st_mode & 0o666 | 0o600, owner=owner)
+
+
+def _overwrite(path: Path, content: bytes) -> None:
+    try:
+        rewrite_file(path, content)
+    except PermissionError:  # only root can give a new file another user's ownership, or a foreign group
+        with path.open("r+b") as file:
+            file.write(content)
+            file.truncate()
+        sync_path(path)
 
 
 def _sets_compose_file() -> bool:

@@ -1,12 +1,15 @@
 """What `weave place` gives a service, and what it refuses. tests/lab/compose runs it with Compose."""
 
+import os
 from subprocess import CompletedProcess
 from types import SimpleNamespace
 
 import pytest
 
 from weave_cli.base.errors import UsageError
+from weave_cli.base.interrupts import FINISHED, INCOMPLETE, Interrupted
 from weave_cli.cli import root
+from weave_cli.cli.place import actions
 from weave_cli.cli.place.data_risks import DataRisks
 from weave_cli.cli.place.networks import Network, check_networks
 from weave_cli.cli.place.project import Project
@@ -86,16 +89,19 @@ def test_a_network_is_refused_rather_than_changed(arguments, reason):
         check(*arguments)
 
 
-def list_risks(mocker, web=(), rows=(), records=()):
+def list_risks(mocker, web=(), rows=(), records=(), cron=None, known=None):
     mocker.patch("weave_cli.cli.place.data_risks.list_container_rows", return_value=rows)
     mocker.patch("weave_cli.cli.place.data_risks.inspect_image", return_value=None)
     mocker.patch("weave_cli.cli.place.data_risks.list_hosts", return_value=[])
-    services = {"web": {"volumes": web}, "cron": {"volumes": web}}
+    services = {
+        "web": {"volumes": web, "networks": ["default"]},
+        "cron": {"volumes": web if cron is None else cron},
+    }
     project = SimpleNamespace(
         name="shop",
-        known=None,
+        known=known,
         services=services,
-        config={},
+        config={"networks": {"proxy": {"name": "proxy"}}},
         file=SimpleNamespace(path="/shop/compose.yaml"),
         override=SimpleNamespace(path="/shop/compose.override.yaml", document=Document("")),
     )
@@ -114,6 +120,8 @@ def make_row(project, files="", network="other"):
 
 
 _BLOG = {"Origin": "far", "Project": "blog", "Service": "db", "Endpoints": [{"Network": "shop"}]}
+_WEB = {**_BLOG, "Project": "shop", "Service": "web"}
+_PLACED = {"web": [_VOLUME], "cron": [], "known": ["web", "cron"], "records": [_WEB]}
 
 
 @pytest.mark.parametrize(
@@ -124,6 +132,9 @@ _BLOG = {"Origin": "far", "Project": "blog", "Service": "db", "Endpoints": [{"Ne
         ({"rows": [make_row("shop", f"/shop/compose.yaml,{__file__}")]}, "only with -f"),
         ({"rows": [make_row("proxy", network="shop_default")]}, "proxy-web-1 would stay behind"),
         ({"records": [_BLOG]}, "in use by project blog"),
+        (_PLACED, "has data and a container on far"),  # the override was copied from there
+        ({"cron": [{"type": "bind", "source": os.path.dirname(__file__)}]}, "cron would be turned off"),
+        ({"records": [{**_WEB, "Endpoints": [{"Network": "backend"}]}]}, "web is on network backend"),
     ],
 )
 def test_a_risk_to_data_is_named(mocker, case, risk):
@@ -138,10 +149,31 @@ def test_a_risk_to_data_is_named(mocker, case, risk):
         {"web": [{"type": "bind", "source": __file__}]},
         {"rows": [make_row("blog", "/blog/compose.yaml"), make_row("shop", "/shop/compose.yaml")]},
         {"records": [{**_BLOG, "Project": "shop"}]},
+        {**_PLACED, "rows": [make_row("shop", network="shop")]},  # replicas that already run
+        {"cron": [{"type": "bind", "source": f"{__file__}.absent"}]},
+        {"records": [{**_WEB, "Endpoints": [{"Network": "proxy"}]}]},
+        {"records": [{**_WEB, "Endpoints": [{"Network": "shop"}, {"Network": "edge"}]}]},
     ],
 )
 def test_what_is_no_risk_to_data(mocker, case):
     assert list_risks(mocker, **case) == []
+
+
+def test_an_empty_directory_is_no_data(mocker, tmp_path):
+    assert list_risks(mocker, cron=[{"type": "bind", "source": str(tmp_path)}]) == []
+
+
+def test_an_interruption_after_a_network_is_not_called_complete(mocker):
+    mocker.patch.object(actions, "_open", return_value=(None, mocker.MagicMock(), {}))
+    mocker.patch.object(actions, "list_networks", return_value=[Network("default", "shop", {})])
+    for name in ("open_docker", "_read_shared", "list_network_rows", "check_networks", "read_resolver"):
+        mocker.patch.object(actions, name)
+    for name in ("DataRisks", "Placement", "_read_result", "get_output"):
+        mocker.patch.object(actions, name)
+    mocker.patch.object(actions, "provide", side_effect=Interrupted(2, FINISHED))
+    with pytest.raises(Interrupted) as caught:
+        actions.place(set(), force=True, guard=False, dry_run=False)
+    assert caught.value.outcome == INCOMPLETE
 
 
 @pytest.fixture
