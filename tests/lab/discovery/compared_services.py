@@ -56,7 +56,7 @@ UNROUTED: Final = {
     "sidecar-without-port": make_service(network_mode="service:healthy"),
     "lan": make_service("visibility=lan", expose=[80]),
     "lan-image": make_service(image=IMAGE),
-    "no-auth": make_service("auth.enabled=false", expose=[80]),
+    "no-auth": make_service("auth=none", expose=[80]),
 }
 PROTOCOLS: Final = make_service(
     "tcp.routers.game.rule=HostSNI(`*`)",

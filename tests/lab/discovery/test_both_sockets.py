@@ -24,7 +24,7 @@ from tests.lab.hosts import LabHost
 
 _EXCLUDED: Final = {
     "visibility": "lan",
-    "auth.enabled": "false",
+    "auth": "none",
     "audience": services.LONG_VALUE,
     "com.docker.compose.oneoff": "True",
 }

@@ -14,8 +14,12 @@ from typing import Final
 from weave_cli.router_api.discovery import COMPOSE_LABELS, DEFAULT_PREFIXES, ContainerDetails
 
 _SHORT_VALUE: Final = re.compile(r"[\w.-]{0,16}")
+#: These values are no secret under any name, as in `auth=none`.
+_SWITCHES: Final = frozenset(("true", "false", "yes", "no", "on", "off", "1", "0", "none"))
+#: All settings of a dashboard's widget serve to read a service's API, whatever they are called.
 _SECRET_NAME: Final = re.compile(
-    r"pass|pw|secret|token|key|auth|cred|user|login|hash|salt|session|cookie|topic|(?<![a-z])(pin|code)\b"
+    r"pass|pw|psk|otp|jwt|bearer|secret|token|key|auth|cred|user|login|hash|salt|session|cookie"
+    r"|topic|community|webhook|widget|code(?![a-z])|(?<![a-z])pin(?![a-z])"
 )
 
 
@@ -40,5 +44,4 @@ def select_shared(details: ContainerDetails, prefixes: Sequence[str]) -> Contain
 def _is_short(name: str, value: str) -> bool:
     if name.startswith(DEFAULT_PREFIXES):  # a part of a proxy's labels could be a route without its password
         return False
-    is_boolean = value.lower() in ("true", "false")
-    return is_boolean or bool(_SHORT_VALUE.fullmatch(value) and not _SECRET_NAME.search(name))
+    return value.lower() in _SWITCHES or bool(_SHORT_VALUE.fullmatch(value) and not _SECRET_NAME.search(name))
