@@ -70,6 +70,8 @@ def _read_isolated_exposures(listing: Sequence[str]) -> tuple[IsolatedExposure, 
 
 def read_network_subnets(listing: Sequence[str]) -> tuple[Cidr, ...]:
     """Recover `network_subnets` from the output of `iptables -S`."""
+    if not any(line.endswith(" -j WEAVE-STRAY") for line in listing):
+        return ()  # a failed upgrade has left the chain behind
     found = re.findall(r'(?m)^-A WEAVE-STRAY -d (\S+) .*"weave: network"', "\n".join(listing))
     return tuple(map(parse_any_cidr, found))
 

@@ -69,3 +69,13 @@ def test_the_state_of_the_host_is_recovered(facts: FirewallFacts) -> None:
         }
         recovered = read_admitted(exposure.subnet, list_rules(facts, ipv6=ipv6))
         assert set(recovered) == {cidr for cidr in sources if isinstance(cidr, Cidr6) == ipv6}
+
+
+def test_chains_that_a_failed_upgrade_has_left_behind_are_ignored() -> None:
+    subnets = parse_trusted_subnets("10.48.0.0/24")
+    listing = list_rules(FirewallFacts(network_subnets=subnets, peer_sources=subnets))
+    recovered = with_router_facts(FirewallFacts(), listing)
+    assert recovered.network_subnets == recovered.peer_sources == subnets
+    without_jumps = [line for line in listing if not line.endswith((" -j WEAVE-STRAY", " -j WEAVE-PEERS"))]
+    recovered = with_router_facts(FirewallFacts(), without_jumps)
+    assert recovered.network_subnets == recovered.peer_sources == ()
