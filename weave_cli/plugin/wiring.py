@@ -286,9 +286,11 @@ class Plugin:
         # For an endpoint of ours, the other drivers were checked when Docker requested its address.
         return not excluding and await self._foreign.is_in_use(address)
 
-    async def _wait_until_connected(self, container_id: str, waiting: int) -> None:
+    async def _wait_until_connected(self, container_id: str, name: str, waiting: int) -> None:
         known = self._addresses.table.containers.get(container_id, ())
         with self._starts.expect(container_id, waiting):
+            if name:  # until then, new endpoints are those of other containers
+                await self._starts.wait_for_request(name)
             await self._endpoints.wait_for_new(max(1, len(known)))
 
     async def _check_engine(self) -> None:

@@ -54,7 +54,7 @@ class ContainerRestarter:
         *,
         drivers: Collection[str],
         announce: Callable[[Collection[str]], AbstractContextManager[None]],
-        wait_until_connected: Callable[[str, int], Coroutine[Any, Any, None]],
+        wait_until_connected: Callable[[str, str, int], Coroutine[Any, Any, None]],
         on_started: Callable[[str], Awaitable[None]],
         fingerprints: Collection[str] = (),
         pauses_s: Sequence[float] = _PAUSES_S,
@@ -62,8 +62,8 @@ class ContainerRestarter:
         """Create a restarter, which is idle until it is woken.
 
         announce: takes the IDs of the containers that are started within its context.
-        wait_until_connected: takes a container ID and the number of containers queued after it, and
-        returns when that container is on its networks.
+        wait_until_connected: takes a container's ID, its name if Docker's requests have it, and the number of
+        containers queued after it. It returns when that container is on its networks.
         """
         self._docker = docker
         self._monitor = monitor
@@ -123,13 +123,15 @@ class ContainerRestarter:
         for position, entry in enumerate(due):
             is_needed = (entry.dependencies.includes(earlier.dependencies) for earlier in due[:position])
             queue = queues["" if has_one_queue else entry.dependencies.project]
-            start = self._start(entry, queue, [*compress(starts, is_needed)], len(due) - position - 1)
+            name = "" if has_one_queue else entry.name
+            start = self._start(entry, name, queue, [*compress(starts, is_needed)], len(due) - position - 1)
             starts.append(asyncio.create_task(start))
         return await asyncio.gather(*starts)
 
     async def _start(
         self,
         failed: FailedContainer,
+        name_in_requests: str,
         queue: asyncio.Lock,
         needed: Collection[asyncio.Task[bool]],
         waiting: int,
@@ -142,7 +144,9 @@ class ContainerRestarter:
                     await asyncio.gather(*needed)
                     await until_started.enter_async_context(self._slots)
                     starting = asyncio.create_task(self._docker.call(restart_failed, failed))
-                    connected = asyncio.create_task(self._wait_until_connected(failed.id, waiting))
+                    connected = asyncio.create_task(
+                        self._wait_until_connected(failed.id, name_in_requests, waiting)
+                    )
                     try:
                         await asyncio.wait((starting, connected), return_when=asyncio.FIRST_COMPLETED)
                     finally:

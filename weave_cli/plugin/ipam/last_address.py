@@ -88,6 +88,7 @@ class StartGuesser:
         self._expected = ""
         self._waiting = 0
         self._announced: Collection[str] = ()
+        self._awaited: dict[str, asyncio.Event] = {}
         #: Addresses that were chosen without probing, by the container that they were meant for.
         self._assumed: dict[str, set[int]] = {}
         self._may_assume = True
@@ -111,6 +112,13 @@ class StartGuesser:
         finally:
             self._expected = ""
 
+    async def wait_for_request(self, name: str) -> None:
+        """Wait until Docker asks to choose an address for the container. It needs Docker 29 and no `--ip`."""
+        try:
+            await self._awaited.setdefault(name, asyncio.Event()).wait()
+        finally:
+            self._awaited.pop(name, None)
+
     async def verify(self, container_id: str) -> None:
         """Check that a container that the plugin started got the assumed address. Raises DockerError."""
         if assumed := self._assumed.pop(container_id, None):
@@ -132,6 +140,8 @@ class StartGuesser:
         name: of the container, if Docker sent it. Raises UsageError to defer the start: the plugin then
         starts the container itself.
         """
+        if request := self._awaited.get(name):
+            request.set()
         if name:
             container = await self._find_by_name(name) if self._list_candidates(pool) else None
             candidates = self._list_candidates(pool)

@@ -99,3 +99,28 @@ def test_a_slow_project_delays_others_only_before_docker_29(host, version, meanw
     host.wait(10)
     assert [name for name in started if name.startswith("a-")] == ["a-db-1", "a-app-1"]
     assert [host.docker.address(name) for name in containers] == addresses
+
+
+@pytest.mark.parametrize("is_compose", [True, False], ids=["in a project", "outside Compose"])
+def test_another_project_does_not_let_a_container_overtake_an_older_one(host, is_compose):
+    names = ["a-db-1", "a-app-1", "b-web-1"]
+    host.engine.info["ServerVersion"] = "29.0.0"
+    host.launch()
+    for name in names:
+        labels = make_labels(name, "") if is_compose or name == "b-web-1" else {}
+        host.docker.run(name, restart="always", Labels=labels)
+    host.docker.stop(*names)
+    recover = stop_plugin(host, names)
+    start = host.engine.start
+
+    async def start_slowly(container):
+        await asyncio.sleep(5 if container.name == "a-db-1" else 0)
+        await start(container)
+        await asyncio.sleep(60)  # only the connection is waited for, not the rest of the start
+
+    started = []
+    host.engine.start = start_slowly
+    host.engine.on_start = lambda container: started.append(container.name)
+    recover()
+    host.wait(10)
+    assert started == ["b-web-1", "a-db-1", "a-app-1"]

@@ -45,7 +45,7 @@ def with_restarter(
             monitor,
             drivers=("weavemesh", "weave"),
             announce=lambda containers: nullcontext(),
-            wait_until_connected=lambda container, waiting: asyncio.sleep(0.001),
+            wait_until_connected=lambda container, name, waiting: asyncio.sleep(0.001),
             on_started=lambda container: asyncio.sleep(0),
             pauses_s=(0.0, 0.01, 0.01, 0.01),
         )
