@@ -34,7 +34,7 @@ class ConnectionLimit:
         if len(self._clients) <= find_capacity(MAX_CONNECTIONS):
             return
         self._clients = {
-            connection: client or _identify(connection) for connection, client in self._clients.items()
+            connection: client or identify_client(connection) for connection, client in self._clients.items()
         }
         ((busiest, _),) = Counter(self._clients.values()).most_common(1)
         next(connection for connection, client in self._clients.items() if client == busiest).abort()
@@ -52,7 +52,7 @@ def _is_open(transport: asyncio.Transport) -> bool:
     return not transport.is_closing() or transport.get_write_buffer_size() > 0
 
 
-def _identify(transport: asyncio.Transport) -> str:
+def identify_client(transport: asyncio.Transport) -> str:
     """Return the local user, or the address of a remote host."""
     user = find_user(transport)
     return f"user {user}" if user is not None else str((transport.get_extra_info("peername") or "?")[0])

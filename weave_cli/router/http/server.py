@@ -131,7 +131,7 @@ def _guard(policy: AccessPolicy, refusals: RefusalLog) -> Middleware:
             return text_response(f"the router refuses this request: {reason}\n", status=403)
         if not is_change(request.method, request.path):
             if pace:
-                await pace.wait_for_turn()
+                await pace.wait_for_turn(request.transport)
         elif not policy.may_change(request.transport):
             if is_unprivileged_command(request.headers, request.transport):
                 # The command shows the error, so doctor has no lost change to report.

@@ -42,3 +42,29 @@ async def test_readers_yield_to_the_control_socket_and_end_with_their_connection
         writer.close()
         for server in servers:
             await server.stop()
+
+
+async def test_a_reader_does_not_wait_for_all_requests_of_another_user(tmp_path, mocker):
+    router = ApiRouter(tmp_path / "weave.db", setup=IpamInit(seeds=(US,)))
+    async with running(router):
+        server = ApiServer(router, "127.0.0.1:0")
+        await server.start()
+        readers = [await asyncio.open_connection("127.0.0.1", server.port) for _ in range(_READERS + 1)]
+        for client, connection in readers:
+            connection.write(b"GET /no-such-page HTTP/1.1\r\nHost: localhost\r\n\r\n")
+            await client.readuntil(b"not found\n")
+        reader, writer = readers[-1]
+        own_address = writer.get_extra_info("sockname")
+        mocker.patch(
+            "weave_cli.router.http.access.find_tcp_owner", lambda client, _: int(client == own_address)
+        )
+        reports = mocker.spy(router, "report")
+        for _, connection in readers[:-1]:
+            connection.write(_REQUEST * 10)
+        await readers[0][0].readuntil(b"200 OK")
+        writer.write(_REQUEST)
+        await reader.readuntil(b"200 OK")
+        assert reports.call_count < _READERS / 4
+        for _, connection in readers:
+            connection.transport.abort()
+        await server.stop()
