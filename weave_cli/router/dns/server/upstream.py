@@ -12,7 +12,7 @@ import logging
 import random
 import secrets
 import socket
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import chain
@@ -42,6 +42,9 @@ log = logging.getLogger(__name__)
 #: Maximum pending queries. Further ones fail immediately, so that a dead upstream server cannot cause
 #: unbounded socket use. Docker's resolver forwards 1,024 for each container, and queues the rest.
 MAX_PENDING: Final = 4096
+#: Maximum pending queries of a client for which one has just gone unanswered. Retransmitting thousands to a
+#: dead server takes so much time that queries for our own names are lost.
+MAX_PENDING_WHILE_FAILING: Final = 192
 #: Maximum queries that wait for our own names. They have no socket, and are counted separately, so that a
 #: dead upstream server does not fail the first queries of a new container.
 _MAX_WAITING: Final = 256
@@ -87,6 +90,9 @@ class Upstream:
             ),
             Unanswered.WAIT: Slots(lambda: _MAX_WAITING),
         }
+        self._forwarding: Counter[str] = Counter()
+        #: Clients stay here until they have no pending query, or get a response.
+        self._failing: set[str] = set()
         self._order = UpstreamOrder()
         self._late: set[asyncio.Task[bytes]] = set()
         self._probes = Tasks("weaveDNS failed to probe a name server")
@@ -95,6 +101,9 @@ class Upstream:
 
     def reserve(self, reason: Unanswered, sender: str) -> bool:
         """Take a slot for forwarding or for waiting, from any thread; False if the sender gets none."""
+        is_limited = reason is Unanswered.ASK_UPSTREAM and sender in self._failing
+        if is_limited and self._forwarding[sender] >= MAX_PENDING_WHILE_FAILING:
+            return False
         return self._slots[reason].take(sender)
 
     def release(self, reason: Unanswered, sender: str) -> None:
@@ -107,6 +116,8 @@ class Upstream:
         Without a final response, return the error of the first server that sent one, or SERVFAIL.
         """
         running: dict[asyncio.Task[bytes], str] = {}
+        response = None
+        self._forwarding[sender] += 1
         try:
             if self._loops.recognize_probe(query, sender, read_steady()):
                 return deny_name(query)
@@ -116,12 +127,22 @@ class Upstream:
             response = await self._query_servers(query, servers, running, over_tcp=over_tcp)
         finally:
             self.release(Unanswered.ASK_UPSTREAM, sender)
+            self._record_end(sender, is_answered=response is not None)
             self._keep_listening(running)
         if response is None or is_server_failure(response) or read_steady() - started > _REPEAT_AFTER_S:
             self._loops.suspect(sender)
         if response is None:
             return server_failure(query)
         return add_missing_opt(query[:_ID_LENGTH] + response[_ID_LENGTH:], query, over_udp=not over_tcp)
+
+    def _record_end(self, sender: str, *, is_answered: bool) -> None:
+        self._forwarding[sender] -= 1
+        if not self._forwarding[sender]:
+            del self._forwarding[sender]
+        if is_answered or sender not in self._forwarding:
+            self._failing.discard(sender)
+        else:
+            self._failing.add(sender)
 
     async def _check_for_loop(self, sender: str) -> None:
         if probes := self._loops.take_probes(sender, read_steady()):

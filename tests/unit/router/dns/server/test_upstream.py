@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import socket
 import time
 import uuid
@@ -278,6 +279,31 @@ def test_a_client_may_have_as_many_pending_queries_as_docker_forwards(monkeypatc
     upstream = dns_upstream.Upstream()
     for sender in ("172.18.0.2", "172.18.0.3"):
         assert all(upstream.reserve(dns_upstream.Unanswered.ASK_UPSTREAM, sender) for _ in range(1024))
+
+
+async def test_a_client_whose_queries_go_unanswered_gets_fewer_slots_until_a_response(monkeypatch):
+    monkeypatch.setattr(dns_upstream, "MAX_PENDING_WHILE_FAILING", 2)
+    upstream = dns_upstream.Upstream()
+    query = dns.message.make_query(_NAME, "A").to_wire()
+    outcomes = asyncio.Queue()
+    monkeypatch.setattr(upstream, "_query_servers", lambda *_, **__: outcomes.get())
+
+    def reserve(sender="172.18.0.2"):
+        return upstream.reserve(dns_upstream.Unanswered.ASK_UPSTREAM, sender)
+
+    assert all(reserve() for _ in range(4))
+    pending = [asyncio.create_task(upstream.forward(query, "172.18.0.2", over_tcp=False)) for _ in range(4)]
+    await asyncio.sleep(0)
+    outcomes.put_nowait(None)
+    await pending[0]
+    assert not reserve()
+    assert reserve("172.18.0.3")
+    outcomes.put_nowait(respond(query, (_NAME, "A", "IN")))
+    await pending[1]
+    assert reserve()
+    for _ in pending[2:]:
+        outcomes.put_nowait(None)
+    await asyncio.gather(*pending)
 
 
 def test_unanswered_queries_of_one_client_do_not_fail_another(tmp_path: Path, monkeypatch, caplog) -> None:
