@@ -131,6 +131,7 @@ def test_expose_warns_of_a_name_outside_the_domain(
     monkeypatch.setattr(
         "weave_cli.cli.commands.expose_actions.add_addresses", lambda *_, **__: (parse_cidr("10.2.1.1/24"),)
     )
+    monkeypatch.setattr("weave_cli.cli.commands.expose_actions._update_boot_guard", lambda *_: None)
     api.answers["GET /domain"] = (200, "weave.local.")
     assert root.run(["expose", "10.2.1.1/24", "-h", "gate"]) == 0
     notice = "gate is not in the domain weave.local., so weaveDNS ignores it.\n"

@@ -78,6 +78,8 @@ def host(monkeypatch: pytest.MonkeyPatch) -> None:
         (expose, "remove_addresses"),
     ):
         monkeypatch.setattr(module, name, lambda *_, **__: _CIDRS)
+    for name in ("_update_boot_guard", "_find_automatic"):
+        monkeypatch.setattr(expose, name, lambda *_: None)
     monkeypatch.setattr("weave_cli.deploy.image.builder.ensure_image", lambda *_: None)
     monkeypatch.setattr("weave_cli.deploy.image.architecture.find_foreign_architecture", lambda _: None)
     ids = {None: {"router": "1"}, "plugin": {"plugin": "2"}, "proxy": {"proxy": "3"}}
