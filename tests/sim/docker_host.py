@@ -15,7 +15,7 @@ from weave_cli.attach.addresses.controller import AddressController, Timing
 from weave_cli.attach.addresses.table import AddressTable, Key
 from weave_cli.base.errors import DockerError, RouterError, WeaveError
 from weave_cli.base.names import ANONYMOUS_OWNER, MESH_DRIVER, MESH_NETWORK, SHARED_KEY_OPTION
-from weave_cli.engine import attachments, networks
+from weave_cli.engine import attachments, networks, reconnection
 from weave_cli.engine.attachments import Attachment
 from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.net.addresses import Cidr, format_address, parse_cidr
@@ -131,6 +131,8 @@ class Docker:
                 return self.create_network(*arguments, **options)
             case networks.remove_network:
                 return self.remove_network(*arguments, **options)
+            case reconnection.list_missed_networks:
+                return set()
         assert function.__qualname__.startswith("NetworkKeeper._reconnect"), f"{function} is not modelled"
         return []  # containers refer to their network by name
 

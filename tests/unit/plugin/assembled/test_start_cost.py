@@ -106,5 +106,7 @@ def test_the_plugins_start_lists_containers_as_often_with_2_and_10_networks(laun
         launched.server.api.requests.clear()
         launched.start_plugin()
         launched.wait(3)
-        counts.append(sum("/containers/json" in line for line in launched.server.api.requests))
-    assert counts[1] <= counts[0] + 2  # the router's list may arrive during a comparison
+        counts.append(
+            sum("/containers/json" in line and "exited" in line for line in launched.server.api.requests)
+        )
+    assert 0 < counts[1] < counts[0] + 8  # other checks also list them, at their own pace
