@@ -74,7 +74,7 @@ def revoke(host: str, *, force: bool, dry_run: bool) -> Call[RevocationPlan]:
 
 def describe_unencrypted() -> RouterError:
     return RouterError(
-        "this mesh is not encrypted, so any host can join it",
+        "this mesh is not encrypted, so it has no invitations or members",
         hint="To turn encryption on, run here: weave relaunch --encrypt\n"
         "Then run 'weave invite -q' here for each other host, and there 'weave relaunch --join TOKEN'.",
         code=Code.NOT_ENCRYPTED,

@@ -76,7 +76,8 @@ _WAY_BACK: Final = (
     f"To return to the mesh, run 'weave invite' on another member, and the printed command here.\n{_LEAVE}"
 )
 TURN_ENCRYPTION_OFF: Final = (
-    "Without encryption, any host can join. To turn it off, run 'weave relaunch --unset password'."
+    "Without encryption, any machine with a private address can join."
+    " To turn it off, run 'weave relaunch --unset password'."
 )
 
 
