@@ -42,6 +42,7 @@ REFUSED: Final = {
     },
     "network rm": {"shop": "is exposed", "other": "other"},
     "network wait": {"other": "no such shared network"},
+    "place": {"web": "no Compose file"},
     "discovery enable": {"other": "not a weave network", "shop --label-prefix ''": "prefix"},
     "expose": {
         "10.2.1.1/24 $GATE/24 $BOX/12 -h other.weave.local": "already",
