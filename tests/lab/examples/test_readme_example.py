@@ -19,6 +19,8 @@ from tests.lab.terminal import Terminal
 _CONTAINER: Final = "root@container:/#"
 #: Not for lab hosts, which have weave already. tests/packaging/test_pipx.py runs the first of these.
 _OTHER_COMMANDS: Final = ("sudo PIPX_HOME=", "make ")
+#: These lines need the reader's own Compose project. The tutorial's test runs the command on a project.
+_NEEDS_A_PROJECT: Final = "$ weave place "
 _SHELL_PROMPT: Final = r"(?m)^/ # "
 
 
@@ -26,7 +28,7 @@ def _read_steps() -> Iterator[tuple[str, str]]:
     """The prompt and the command of each line in the README's blocks of commands."""
     for language, block in re.findall(r"(?ms)^```(\w*)\n(.*?)^```", (ROOT / "README.md").read_text()):
         for line in () if language else block.splitlines():
-            if not line.startswith(_OTHER_COMMANDS):
+            if not line.startswith(_OTHER_COMMANDS) and _NEEDS_A_PROJECT not in line:
                 prompt, _, command = line.partition(" ")
                 assert prompt in ("host1$", "host2$", _CONTAINER), f"which host runs this? {line}"
                 yield prompt, command
