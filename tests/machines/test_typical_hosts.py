@@ -17,7 +17,6 @@ import pytest
 from tests.bench.routed_wireguard import route_docker_bridges
 from tests.lab.checks import until
 from tests.lab.datapath.traffic import Endpoint, check_exposure, check_shortcut, check_traffic, find_endpoint
-from tests.lab.examples.tutorial import read_steps
 from tests.machines.checks import (
     SETTLE_S,
     find_problems,
@@ -178,10 +177,9 @@ def test_the_routed_wireguard_of_the_benchmark_works_next_to_weave(machines, sho
 
 
 @pytest.mark.night
-def test_names_resolve_after_the_first_step_of_the_tutorial(machines, shop):
-    for command in dict.fromkeys(command for _, command, _ in read_steps("## 1.", "## 2.")):
-        if "pipx" not in command:  # the disk has weave already
-            run_on_all(machines, command)
+def test_names_resolve_with_dns_default(machines, shop):
+    run_on_all(machines, "weave dns-default enable")
+    run_on_all(machines, "systemctl restart docker")
     wait_for_overlay(machines, "wireguard")
     wait_for_ping(machines[1], "docker run --rm --net=shop busybox ping -c1 web1")
 

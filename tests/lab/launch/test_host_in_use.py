@@ -116,15 +116,19 @@ def list_undocumented(before, after, heading):
     )
 
 
-def follow_tutorial(hosts):
-    named = {f"host{host.number}": host for host in hosts}
+def set_up_weave(home, server):
+    """Connect the hosts as the tutorial does, with weaveDNS for all containers and a network `shop`."""
+    named = {f"host{host.number}": host for host in (home, server)}
+    for host in named.values():
+        host.run("weave dns-default enable && systemctl restart docker", timeout=300)
     transcript = ""
-    for name, command, _ in read_steps("## 1.", "## 4."):
-        if "pipx" not in command:
-            token = "".join(re.findall(r"weave1_\w+", transcript))
-            typed = command.replace("weave1_...", token).replace("busybox:1.37", "busybox")
-            transcript += named[name].run(typed, timeout=300) + "\n"
-    assert "1 packets received" in transcript
+    for name, command, _ in read_steps("## 2.", "## 3."):
+        token = "".join(re.findall(r"weave1_\w+", transcript))
+        transcript += named[name].run(command.replace("weave1_...", token), timeout=300) + "\n"
+    home.run("weave network create shop", timeout=300)
+    home.run("docker run -d --init --name hello --net=shop busybox sleep 1d")
+    assert "1 packets received" in server.run("docker run --rm --net=shop busybox ping -c1 hello")
+    home.run("docker rm -f hello")
 
 
 @pytest.mark.timeout(1200)
@@ -136,12 +140,12 @@ def test_a_host_in_use_keeps_working(spare_pair):
     check_services(home, server, "before weave")
     before = observe(home)
 
-    follow_tutorial(spare_pair)
+    set_up_weave(home, server)
     home.run(
         f"{_RUN} --name web --net=shop busybox sleep 1d && {_RUN} --name other --net=weave busybox sleep 1d"
     )
     home.run("docker network connect shop assistant")
-    check_services(home, server, "after the tutorial")
+    check_services(home, server, "with weave")
     assert list_open_paths(home, "web", "other") == []
     assert [
         row["seen"] for row in list_findings(home, "connections.shortcut") if row["verdict"] != "ok"
