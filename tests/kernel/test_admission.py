@@ -140,7 +140,7 @@ def test_introduced_hosts_stay_admitted_until_they_leave(public):
 def test_a_host_without_addresses_stays_admitted_after_a_plain_launch(public, was_connected):
     server, other = public(), public()
     server.start(f"--allow-from={other.host.address}/32")
-    other.start(server.host.address)
+    other.start("--ipalloc-init=observer", server.host.address)
     wait_for_overlays(server, ["vxlan"])
     if not was_connected:
         assert other.stop() == 0

@@ -66,6 +66,7 @@ class PeersSubsystem(Subsystem):
         self._datapath = datapath
         self._rng = random.SystemRandom()
         self.is_listening = False
+        self._is_stopping = False
         follow_port_change(store, options)
         self.guard = NameGuard(context.name, context.uid, store, clock, context.to_unix)
         self.contacts = PeerContacts(
@@ -141,6 +142,7 @@ class PeersSubsystem(Subsystem):
             await run_until(stopping, self.targets.resume())
 
     def stop_timers(self) -> None:
+        self._is_stopping = True
         self.listen_address.stop()
         self.targets.stop()
         self.finder.stop()
@@ -163,7 +165,8 @@ class PeersSubsystem(Subsystem):
             self._admission.settle()
 
     def peers_forgotten(self, names: frozenset[PeerName]) -> None:
-        self.contacts.forgotten(names)
+        if not self._is_stopping:  # the next run expects the neighbours that this host is leaving
+            self.contacts.forgotten(names)
 
     def set_silent(self, silent: frozenset[PeerName]) -> None:
         self.contacts.set_silent(silent)
