@@ -1,11 +1,11 @@
 """Seconds until many containers run again after a power cut, and after a restart of Docker.
 
-    python -m tests.bench.bench_power_cuts [--engine VERSION] [CONTAINERS]
+    python -m tests.bench.bench_power_cuts [--engine VERSION] [--release COMMIT] [CONTAINERS]
 
 The containers belong to six Compose projects, each with a network of its own and a database that the others
 depend on. The networks are Docker's overlays, then bridges, then weave's after an encrypted launch, and then
 weave runs as systemd services. systemd runs the engine in all four. Each figure is one run. The CPU time is
-that from the power cut until all containers run.
+that from the power cut until all containers run. `--release` adds a column for that commit, in containers.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from tests.bench.measure import prepare_process
 from tests.bench.start_cost import PROGRAMS
 from tests.lab import engines
 from tests.lab.hosts import Lab, LabHost
+from tests.lab.other_builds import DIRECTORY, install_release
 from tests.lab.systemd import boot_with_systemd
 
 _DEADLINE_S: Final = 1800.0
@@ -67,6 +68,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("containers", type=int, nargs="?", default=40)
     parser.add_argument("--engine", default=engines.INSTALLED)
+    parser.add_argument("--release")
     arguments = parser.parse_args()
     count = arguments.containers
     prepare_process()
@@ -86,6 +88,14 @@ def main() -> None:
         columns["containers"] = _measure(host, count, overlay)
         host.run("weave install-service", timeout=300)
         columns["services"] = _measure(host, count, overlay)
+        if arguments.release:
+            host.replace()
+            boot_with_systemd(host)
+            install_release(host, arguments.release)
+            weave = f"env -C / PYTHONPATH={DIRECTORY} python -m weave_cli"
+            host.run(f"{weave} launch --encrypt", timeout=300)
+            _fill(host, count, f"{weave} network create", "shop")
+            columns[arguments.release] = _measure(host, count, overlay)
     print(render_growth(f"{count} containers", columns))
 
 
