@@ -63,6 +63,8 @@ class Dns(TypedDict):
     Entries: list[DnsEntry] | None
     Containers: NotRequired[list[DnsContainer]]
     """The container records; absent in reports of 0.2.0 and earlier."""
+    FormerContainers: NotRequired[list[DnsContainer]]
+    """The last records of routers that have left or just restarted; present only if there are any."""
     Services: NotRequired[list[DnsService]]
     """Absent in reports of 0.8.0 and earlier."""
     HiddenContainers: NotRequired[list[HiddenContainer]]
