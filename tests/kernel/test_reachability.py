@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from uuid import uuid4
 
 import pytest
 
+from tests.kernel import members
 from tests.kernel.datapath_traffic import exchange, stream
 from tests.kernel.members import report
 from tests.kernel.namespaces import Underlay
@@ -119,6 +120,31 @@ def test_connection_is_replaced_if_short_stalls_add_up_to_a_long_backoff(
         time.sleep(2)  # the replacement must stay
         assert one.log().count(replaced) == 1, logs_of(one, two)
         eventually(lambda: "established" in connections(one), lambda: logs_of(one, two))
+
+
+@pytest.mark.acts("redial a silent connection")
+def test_stalled_connection_to_a_member_that_is_not_a_target_is_replaced(
+    router: Callable[..., Router],
+) -> None:
+    """The home's NAT forgets the mapping of the connection."""
+    server, home = router(), router()
+    home.host.run("iptables -t raw -A PREROUTING -p tcp --dport 6783 --syn -j DROP")
+    server.start(password_option(server, "a long enough password"))
+    members.join(home, server)
+    members.wait_for_mesh(server, home)
+    assert home.ask("POST", f"/forget?peer={server.host.address}")[0] == 200
+    home.stop()
+    members.start(home, "--resume")
+    members.wait_for_mesh(server, home)
+    assert not report(home)["Router"]["Targets"]
+
+    port = home.host.run("ss -Htn state established dport = 6783").split()[2].rpartition(":")[2]
+    home.host.run(f"iptables -t raw -A PREROUTING -p tcp --dport {port} -j DROP")
+    gossip(home)
+    replaced, refused = "a new connection replaces it", "another router has this address"
+    eventually(lambda: replaced in home.log() or refused in home.log(), home.log, timeout_s=60)
+    assert refused not in home.log()
+    members.wait_for_mesh(server, home)
 
 
 @pytest.mark.night

@@ -237,7 +237,8 @@ class ConnectionMaker:
         connected = {host_of(connection.address) for connection in connections}
         sought = self.members.list_sought(self._peers.names, is_alone=not connections)
         current = {address for address in sought if host_of(address) not in connected} - direct
-        former = self._sought - current - direct
+        # A member that has responded is an ordinary neighbour, which is redialled if it stalls or is lost.
+        former = self._sought - current - direct - {connection.address for connection in connections}
         # A member that has returned is dialled like any new peer, however long it was absent.
         self.schedule.forget(former - refused)
         pending = {address for address in former if address in self.schedule and address not in wanted}

@@ -7,11 +7,13 @@ from itertools import pairwise
 import pytest
 
 from tests.fakes.mesh_nodes import features_of
-from tests.unit.router.mesh.node_driver import add, events, new_node
+from tests.unit.router.mesh.node_driver import US, add, events, make_peer, new_node, topology_message
 from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.names import PeerName
+from weave_cli.router.mesh.candidates import MemberAddresses
 from weave_cli.router.mesh.dial_schedule import DirectTarget
 from weave_cli.router.mesh.events import Dial
+from weave_cli.router.wire.messages import Tag
 
 SERVER = "10.0.0.2:6783"
 TIMEOUT = Failure("i/o timeout", FailureCode.DIAL_TIMEOUT)
@@ -30,11 +32,11 @@ def make_mesh(size):
     return node
 
 
-def list_waits(node, failure=TIMEOUT):
-    """Lose all connections for an hour, and return the last pauses between attempts."""
+def list_waits(node, failure=TIMEOUT, lost=None):
+    """Lose these connections, or all, for an hour, and return the last pauses between attempts."""
     now, times = 100.0, []
-    for connection in node.connections():
-        node.connection_ended(connection.conn_id, TIMEOUT, now)
+    for conn_id in lost or [connection.conn_id for connection in node.connections()]:
+        node.connection_ended(conn_id, TIMEOUT, now)
     while now < 3600:
         node.on_wake(now)
         if Dial(SERVER) in events(node):
@@ -95,3 +97,35 @@ def test_ends_agree_although_the_old_connection_has_recovered(outbound, theirs, 
     sent = node.connection_features(SERVER if outbound else None, 30)
     node.add_connection(3, features, address=SERVER, outbound=outbound, connection_uid=99, now=30, sent=sent)
     assert [connection.conn_id for connection in node.connections()] == [winner]
+
+
+def dial_member():
+    """We have no target, and have found the absent member 2 at its address, as connection 2."""
+    node = new_node()
+    node.set_members(MemberAddresses(names={SERVER: {PeerName(2)}}, awaited={PeerName(2)}), 0)
+    node.on_wake(5)
+    assert Dial(SERVER) in events(node) and node.find_expectation(SERVER)
+    add(node, 2, 2, outbound=True, address=SERVER, established=True, now=5)
+    node.on_wake(6)
+    return node
+
+
+def test_member_that_was_found_may_answer_a_redial():
+    node = dial_member()
+    assert node.list_redial_addresses(2) == [SERVER]
+    node.redial(2, SERVER)
+    assert node.find_expectation(SERVER) is None
+
+
+def test_member_that_was_found_is_retried_like_any_neighbour_while_others_reach_it():
+    node = dial_member()
+    add(node, 3, 3, established=True, now=7)
+    node.receive(3, Tag.GOSSIP, topology_message(3, make_peer(3, 2, US), make_peer(2, 3, US)), 7)
+    node.on_wake(99)
+    assert max(list_waits(node, lost=[2])) < 8
+
+
+def test_member_that_is_absent_again_is_sought_with_a_backoff():
+    node = dial_member()
+    assert min(list_waits(node)) >= 30
+    assert node.find_expectation(SERVER) and not node.targets()
