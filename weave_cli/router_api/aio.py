@@ -10,7 +10,6 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from typing import Any, Concatenate, Final, ParamSpec, Self, TypeVar
-from weakref import WeakSet
 
 import aiohttp
 from aiohttp.connector import Connection
@@ -63,7 +62,7 @@ class AsyncRouterClient:
         self._address = address
         host, port = parse_host_port(address)
         self._base_url = f"http://{join_host_port(host, str(port))}"
-        self._sessions: WeakSet[aiohttp.ClientSession] = WeakSet()
+        self._sessions: set[aiohttp.ClientSession] = set()
 
     async def __aenter__(self) -> Self:
         return self
@@ -135,12 +134,15 @@ class AsyncRouterClient:
         async with aiohttp.ClientSession(
             connector=connector, timeout=_TIMEOUT, middlewares=(_send_once,), trust_env=False
         ) as session:
-            self._sessions.add(session)
             url = URL(self._base_url + call.target, encoded=True)
-            async with session.request(
-                call.method, url, data=call.body, headers=call.headers, allow_redirects=False
-            ) as response:
-                return read_response(response.status, response.headers, await response.read())
+            self._sessions.add(session)
+            try:
+                async with session.request(
+                    call.method, url, data=call.body, headers=call.headers, allow_redirects=False
+                ) as response:
+                    return read_response(response.status, response.headers, await response.read())
+            finally:
+                self._sessions.remove(session)
 
 
 class _SocketOpenedError(Exception):

@@ -7,7 +7,9 @@ import socket
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing
 from pathlib import Path
+from typing import Any
 
+import aiohttp
 import pytest
 
 from tests.fakes.until import until
@@ -59,6 +61,32 @@ async def test_close_aborts_an_allocation_without_repeating_it(path: Path) -> No
         await until(lambda: allocation.done() or len(heads) > 1)
         assert len(heads) == 1
         assert isinstance(allocation.exception(), RouterUnreachableError)
+
+
+async def test_sessions_are_released_without_weak_references(
+    path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    open_session = aiohttp.ClientSession
+
+    class Session:
+        """Like the session of aiohttp 4, it has no slot for weak references."""
+
+        __slots__ = ("_real", "request")
+
+        def __init__(self, **options: Any) -> None:
+            self._real = open_session(**options)
+            self.request = self._real.request
+
+        async def __aenter__(self) -> Session:
+            return self
+
+        async def __aexit__(self, *_: object) -> None:
+            await self._real.close()
+
+    monkeypatch.setattr(aiohttp, "ClientSession", Session)
+    async with _serving(_OK, path) as (address, heads), AsyncRouterClient(address) as client:
+        await client.remove_names("web")
+        assert len(heads) == 1 and not client._sessions
 
 
 async def test_unanswered_changes_are_sent_once(path: Path) -> None:
