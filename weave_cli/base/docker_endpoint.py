@@ -6,6 +6,7 @@ In order of precedence: DOCKER_CLIENT_ARGS, DOCKER_HOST, DOCKER_CONTEXT, and the
 
 from __future__ import annotations
 
+import errno
 import json
 import os
 import re
@@ -34,6 +35,9 @@ _FLAGS: Final = {"--tls": "tls", "--tlsverify": "verify", "-D": "", "--debug": "
 _DEFAULT_PORT: Final = 2375
 #: The Docker CLI's default host when TLS is on.
 _TLS_HOST: Final = "tcp://localhost:2376"
+
+#: Far more than any real config.json or context has.
+_MAX_FILE_MB: Final = 16
 
 _HEADERS_VARIABLE: Final = "DOCKER_CUSTOM_HEADERS"
 #: The keys of config.json that weave reads, with their types. The Docker CLI ignores their case.
@@ -107,7 +111,7 @@ def _invalid(reason: str, hint: str | None = None) -> UsageError:
 def find_endpoint(environment: Mapping[str, str]) -> Endpoint:
     """Resolve the engine from the environment and Docker's configuration.
 
-    Raises UsageError for invalid options or files, and for an unknown context.
+    Raises UsageError for invalid options or files, and for an unknown or damaged context.
     """
     options = _parse_options(environment)
     if "host" in options and "context" in options:
@@ -205,13 +209,19 @@ def _read_context(name: str, config_directory: Path | None) -> Endpoint:
     )
     if config_directory is None:
         raise not_found
+    path = config_directory / "contexts/meta" / directory / "meta.json"
     try:
-        meta = json.loads((config_directory / "contexts/meta" / directory / "meta.json").read_bytes())
-        endpoint = meta["Endpoints"]["docker"]
-        host = _normalize_host(endpoint.get("Host") or None)
-        verifies = not endpoint.get("SkipTLSVerify")
-    except (OSError, ValueError, KeyError, TypeError, AttributeError):
+        endpoint = Json.parse(_read_file(path))["Endpoints"]["docker"]
+        host = None if endpoint.get("Host").is_null else _normalize_host(endpoint["Host"].text() or None)
+        verifies = not endpoint.get("SkipTLSVerify").raw
+    except (FileNotFoundError, NotADirectoryError):
         raise not_found from None
+    except (OSError, ValueError) as error:
+        raise UsageError(
+            f"cannot read Docker context {name!r}: {getattr(error, 'strerror', error)}",
+            hint=f"Correct {path}, or set DOCKER_CONTEXT=default to use the local engine.",
+            code=Code.BAD_SETTING,
+        ) from error
     tls = _find_tls_files(config_directory / "contexts/tls" / directory / "docker", verifies=verifies)
     has_tls = bool(tls.ca or tls.certificate or not verifies)
     return Endpoint(host=host, tls=tls if has_tls and host is not None else None)
@@ -255,7 +265,7 @@ def read_client_config(directory: Path | None) -> tuple[dict[str, Any], str | No
         return {}, None
     path = directory / "config.json"
     try:
-        document = Json(_decode(path.read_bytes()))
+        document = Json(_decode(_read_file(path)))
     except (FileNotFoundError, NotADirectoryError):
         return {}, None
     except OSError as error:
@@ -278,6 +288,15 @@ def read_client_config(directory: Path | None) -> tuple[dict[str, Any], str | No
         except JsonError:
             warning = _warn(f"{key} in {path}", f"it is not {description}")
     return config, warning
+
+
+def _read_file(path: Path) -> bytes:
+    """Read a file of the Docker CLI. Raises OSError, also if it is too large."""
+    with path.open("rb") as file:
+        data = file.read((_MAX_FILE_MB << 20) + 1)
+    if len(data) > _MAX_FILE_MB << 20:
+        raise OSError(errno.EFBIG, f"the file is larger than {_MAX_FILE_MB} MB")
+    return data
 
 
 def _decode(data: bytes) -> object:

@@ -2,11 +2,12 @@ from __future__ import annotations
 
 import hashlib
 import json
+import os
 from pathlib import Path
 
 import pytest
 
-from weave_cli.base.docker_endpoint import Endpoint, TlsFiles, find_endpoint
+from weave_cli.base.docker_endpoint import Endpoint, TlsFiles, find_config_warning, find_endpoint
 from weave_cli.base.errors import UsageError
 
 REMOTE = "tcp://10.0.0.1:2376"
@@ -110,6 +111,41 @@ def test_unknown_context_is_reported(home: str) -> None:
     with pytest.raises(UsageError, match="Docker context 'far' not found") as caught:
         find_endpoint({"HOME": home, "DOCKER_CONTEXT": "far"})
     assert "docker context ls" in (caught.value.hint or "")
+
+
+@pytest.mark.parametrize(
+    ("content", "cause"),
+    [
+        ('{"Endpoints": {"docker": {"Host": "unix:///a",}}}', "does not allow a trailing comma"),
+        ("", "it is empty"),
+        pytest.param("[" * 1_000_000, "", id="nested"),
+        pytest.param(" " * (17 << 20), "larger than 16 MB", id="huge"),
+        ('{"Endpoints": {}}', "docker is missing"),
+        ('{"Endpoints": {"docker": {"Host": 5}}}', "Host"),
+        ('{"Endpoints": {"docker": null}}', "expected a JSON object"),
+        (None, "Is a directory"),
+    ],
+)
+def test_damaged_context_is_reported_with_its_file(tmp_path: Path, content: str | None, cause: str) -> None:
+    make_context(tmp_path, "far", REMOTE)
+    choose_context(tmp_path, "far")
+    (path,) = tmp_path.rglob("meta.json")
+    if content is None:
+        path.unlink()
+        path.mkdir()
+    else:
+        path.write_text(content)
+    with pytest.raises(UsageError, match=f"cannot read Docker context 'far': .*{cause}") as caught:
+        find_endpoint({"HOME": str(tmp_path)})
+    assert f"Correct {path}, or set DOCKER_CONTEXT=default" in (caught.value.hint or "")
+    assert find_endpoint({"HOME": str(tmp_path), "DOCKER_CONTEXT": "default"}) == Endpoint()
+
+
+def test_huge_configuration_is_not_read(tmp_path: Path) -> None:
+    choose_context(tmp_path, "far")
+    os.truncate(tmp_path / ".docker/config.json", 17 << 20)
+    assert find_endpoint({"HOME": str(tmp_path)}) == Endpoint()
+    assert "larger than 16 MB" in (find_config_warning({"HOME": str(tmp_path)}) or "")
 
 
 def test_broken_configuration_selects_no_context(tmp_path: Path) -> None:
