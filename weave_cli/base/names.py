@@ -158,6 +158,8 @@ MESH_PORT: Final = 6783
 HTTP_ADDRESS: Final = "127.0.0.1:6784"
 DEFAULT_RANGE: Final = "10.32.0.0/12"
 DEFAULT_DOMAIN: Final = "weave.local."
+#: Without the final dot (RFC 1035).
+MAX_DNS_NAME_LENGTH: Final = 253
 
 # Owners of addresses and DNS names that are not containers (docs/protocol/names.md)
 EXPOSE_OWNER: Final = "weave:expose"
@@ -199,6 +201,16 @@ def find_network_id(device: str) -> str | None:
 def make_local_mac(data: bytes) -> bytes:
     """Turn the first six bytes into a locally administered unicast MAC address."""
     return bytes((data[0] & 0xFC | 0x02,)) + data[1:6]
+
+
+def check_dns_name(name: str) -> None:
+    """Raise UsageError for a name that must not be added to weaveDNS. Not for stored or received names."""
+    if (length := len(name.removesuffix("."))) > MAX_DNS_NAME_LENGTH:
+        raise UsageError(f"the DNS name has {length} characters", hint=f"Use at most {MAX_DNS_NAME_LENGTH}.")
+    if re.search(r"[,\s]", name):
+        raise UsageError(
+            f"the DNS name {name!r} contains a comma or whitespace", hint="Add one name at a time."
+        )
 
 
 def parse_peer_name(text: str) -> PeerName:

@@ -14,6 +14,7 @@ import struct
 from typing import BinaryIO, Final
 
 from weave_cli.base.clock import read_steady
+from weave_cli.base.names import MAX_DNS_NAME_LENGTH
 
 _PORT: Final = 53
 _HEADER: Final = struct.Struct("!6H")
@@ -26,7 +27,6 @@ _FLAG_RESPONSE: Final = 0x8000
 _FLAG_TRUNCATED: Final = 0x0200
 _FLAG_RECURSION_DESIRED: Final = 0x0100
 _MAX_LABEL_LENGTH: Final = 63
-_MAX_NAME_LENGTH: Final = 253
 _MAX_BYTES: Final = 65535
 _POINTER: Final = 0xC0
 
@@ -117,8 +117,8 @@ def _encode_name(name: str) -> bytes:
         raise InvalidNameError("it contains non-ASCII characters") from error
     if not all(0 < len(label) <= _MAX_LABEL_LENGTH for label in labels):
         raise InvalidNameError(f"each label must have 1 to {_MAX_LABEL_LENGTH} characters")
-    if len(relative) > _MAX_NAME_LENGTH:
-        raise InvalidNameError(f"it is longer than {_MAX_NAME_LENGTH} characters")
+    if len(relative) > MAX_DNS_NAME_LENGTH:
+        raise InvalidNameError(f"it is longer than {MAX_DNS_NAME_LENGTH} characters")
     return b"".join(bytes([len(label)]) + label for label in labels) + b"\0"
 
 

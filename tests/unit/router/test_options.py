@@ -25,3 +25,8 @@ def test_password_requires_protocol_version_2_by_default() -> None:
 def test_invalid_protocol_version_is_rejected(version: str) -> None:
     with pytest.raises(UsageError, match="min-protocol-version"):
         parse_options([f"--min-protocol-version={version}"])
+
+
+def test_values_that_were_stored_beyond_the_limits_of_the_command_line_are_accepted() -> None:
+    options = parse_options([f"--nickname={'n' * 5000}", f"--dns-domain={'a.' * 200}"])
+    assert (len(options.nickname), len(options.dns_domain)) == (5000, 400)

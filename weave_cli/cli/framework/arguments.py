@@ -78,8 +78,10 @@ def normalize_arguments(command: click.Command, arguments: Sequence[str]) -> lis
             result.append(f"{name}={_trim(text)}")
         elif option is not None and option.is_flag:
             is_on = _BOOLEANS.get(_trim(text)) if equals else True
-            # Pass an invalid boolean through, so that click reports it.
-            result += [argument] if is_on is None else [name] if is_on else []
+            if is_on is False:  # it overrides an earlier occurrence
+                result = [earlier for earlier in result if earlier not in option.opts]
+            else:  # pass an invalid boolean through, so that click reports it
+                result.append(name if is_on else argument)
         elif option is not None:
             if rest and not equals:
                 check_value_given(name, rest[0], options)
@@ -119,9 +121,10 @@ def find_first_argument(commands: Sequence[click.Command], arguments: Sequence[s
 
 
 def list_false_flags(command: click.Command, arguments: Sequence[str]) -> Iterator[str]:
-    """Yield the flags that are given as `--flag=false`, which `normalize_arguments` removes."""
+    """Yield the flags that are last given as `--flag=false`, which `normalize_arguments` removes."""
     options = list_options(command)
-    for name, _, text in (argument.partition("=") for argument in arguments):
+    last_values = {name: text for name, _, text in (argument.partition("=") for argument in arguments)}
+    for name, text in last_values.items():
         if name in options and options[name].is_flag and _BOOLEANS.get(_trim(text)) is False:
             yield name
 

@@ -12,6 +12,7 @@ from weave_cli.base.settings import docker_config_warning, read_settings
 from weave_cli.cli.framework.arguments import find_first_argument, normalize_arguments
 from weave_cli.cli.framework.location import Needs, RemoteCommand, runs_remotely
 from weave_cli.cli.framework.output_options import get_output, output_option
+from weave_cli.cli.framework.value_checks import check_values
 from weave_cli.cli.output.console import print_wrapped, show
 from weave_cli.cli.output.result import DONE_KIND
 
@@ -19,6 +20,7 @@ from weave_cli.cli.output.result import DONE_KIND
 ARGUMENTS: Final = "weave.arguments"
 LOCAL: Final = "weave.local"
 _HAS_SUBCOMMAND: Final = "weave.has_subcommand"
+_OVERRIDE_WARNINGS: Final = "weave.override_warnings"
 _SUBCOMMAND_ALIASES: Final = {"list": "ls", "remove": "rm"}
 
 Function = Callable[..., Any]
@@ -87,6 +89,8 @@ class WeaveCommand(click.Command):
         try:
             if not ctx.ignore_unknown_options:
                 args = normalize_arguments(self, args)
+                if not ctx.resilient_parsing:
+                    ctx.meta[_OVERRIDE_WARNINGS] = check_values(ctx, args)
             return super().parse_args(ctx, args)
         except click.UsageError as error:
             error.ctx = error.ctx or ctx  # click omits it if an option lacks its value
@@ -110,8 +114,8 @@ class WeaveCommand(click.Command):
                     print_wrapped(warning)
                 return forward(settings, needs, self.make_remote_command(ctx))
         output = get_output(ctx)
-        if warning:
-            output.notice(warning, NoticeCode.IGNORED)
+        for text in filter(None, (warning, *ctx.meta.get(_OVERRIDE_WARNINGS, ()))):
+            output.notice(text, NoticeCode.IGNORED)
         check_engine_for(self.name, output.notice)
         status = super().invoke(ctx)
         if not output.has_result:

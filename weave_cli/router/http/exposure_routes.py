@@ -6,6 +6,7 @@ import asyncio
 
 from aiohttp import web
 
+from weave_cli.base.names import check_dns_name
 from weave_cli.router.http.parameters import json_response, list_values, read_flag, read_form
 from weave_cli.router.http.roles import RouterService
 from weave_cli.router_api.exposures import parse_sources
@@ -32,11 +33,14 @@ class ExposureRoutes:
 
     async def expose(self, request: web.Request) -> web.Response:
         form = await read_form(request)
+        names = list_values(form, "fqdn")
+        for fqdn in names:
+            check_dns_name(fqdn)
         change = self._router.expose.expose(
             request.match_info["name"],
             allow_from=parse_sources(list_values(form, "allow-from")),
             wants_dns=read_flag(form, "dns"),
-            hostnames=[f"{fqdn.removesuffix('.')}." for fqdn in list_values(form, "fqdn")],
+            hostnames=[f"{fqdn.removesuffix('.')}." for fqdn in names],
         )
         await asyncio.shield(change)  # a client that disconnects must leave nothing half done
         return await self.list_all(request)

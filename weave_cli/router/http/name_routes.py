@@ -11,7 +11,7 @@ from aiohttp import web
 
 from weave_cli.base.errors import StoreError, UsageError
 from weave_cli.base.json_values import format_compact
-from weave_cli.base.names import EXPOSE_OWNER, EXTERN_OWNER
+from weave_cli.base.names import EXPOSE_OWNER, EXTERN_OWNER, check_dns_name
 from weave_cli.net.addresses import format_address, is_address6, parse_any_address, parse_any_cidr
 from weave_cli.net.network_limit import NetworkLimit, list_keys
 from weave_cli.router.discovery.subsystem import DiscoverySubsystem
@@ -80,6 +80,7 @@ class NameRoutes:
         subnet = form.get("local-subnet", "")
         if not fqdn:
             raise UsageError("no name given: the parameter fqdn is missing")
+        check_dns_name(fqdn)
         owner = request.match_info["container"]
         if owner in (EXTERN_OWNER, EXPOSE_OWNER) or read_flag(form, "keep"):
             with _refusing_unstored():

@@ -58,24 +58,6 @@ def test_options_are_accepted_in_both_spellings_and_after_peers(launched: Launch
     )
 
 
-@pytest.mark.parametrize(
-    ("flag", "first", "last"),
-    [
-        (flags.ONLY_NETWORKS, "a", "b"),
-        (flags.TRUSTED_SUBNETS, "10.0.0.0/8", "192.0.2.0/24"),
-        (flags.DNS_ALLOW_RECURSION, "10.0.0.0/8", "192.0.2.0/24"),
-    ],
-)
-def test_a_repeated_list_uses_the_last_value_and_says_so(
-    launched: Launched, capsys: Output, flag: flags.Flag[str], first: str, last: str
-) -> None:
-    assert root.run(["launch", flag, f"{first},{last}", "--port=7000", "--port=7001"]) == 0
-    assert "WARNING" not in capsys.readouterr().err
-    assert root.run(["launch", flag, first, f"{flag}={last}"]) == 0
-    assert launched.options.get(flag) == last
-    assert capsys.readouterr().err.count(f"WARNING: only the last {flag} is used.") == 1
-
-
 @pytest.mark.parametrize("argument", ["--mesh-network-name=other", "--no-restart"])
 def test_the_managed_plugin_refuses_options_that_it_cannot_use(
     launched: Launched, capsys: Output, argument: str

@@ -3,13 +3,14 @@
 import asyncio
 import json
 from functools import partial
+from unittest.mock import patch
 
 import dns.message
 import dns.rrset
 import pytest
 
 from tests.fakes.dns_upstream import fake_upstream
-from tests.unit.router.assembled.hosts import eventually, settle
+from tests.unit.router.assembled.hosts import ApiError, eventually, settle
 from weave_cli.base.errors import HostError
 from weave_cli.base.fixes import restart_containers
 from weave_cli.cli.doctor.checks.leftover_services import find_leftover_services, find_removed_services
@@ -188,6 +189,24 @@ async def test_added_names_survive_a_power_failure(mesh):
     await host.lose_power()
     await host.start()
     assert host.list_names() == {"gateway", "printer"}
+
+
+@pytest.mark.parametrize("name", ["a,b", "a b", "a" * 300], ids=["comma", "space", "long"])
+async def test_odd_name_cannot_be_added_but_is_still_loaded_gossiped_and_removed(mesh, name):
+    fqdn = f"{name}.weave.local."
+    host, other = await mesh.launch(2)
+    await host.create_network("shop", "10.32.1.0/24")
+    for path in ("/name/weave:extern/192.0.2.7", "/name/c1/192.0.2.7", "/exposure/shop"):
+        with pytest.raises(ApiError, match="400 the DNS name"):
+            await host.call("PUT", path, fqdn=fqdn)
+    assert not host.list_names() and not await host.call("GET", "/exposure")
+
+    with patch("weave_cli.router.http.name_routes.check_dns_name"):  # as before the limit
+        await host.call("PUT", "/name/weave:extern/192.0.2.7", fqdn=fqdn)
+    await host.restart()
+    await eventually(lambda: host.list_names() == other.list_names() == {name})
+    await host.call("DELETE", "/name/weave:extern/192.0.2.7", fqdn=fqdn)
+    assert not host.list_names()
 
 
 async def test_compose_services_of_an_absent_host_are_kept_until_it_is_removed(mesh):
