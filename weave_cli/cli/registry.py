@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import ROUTER_CONTAINER
+from weave_cli.base.names import CONFIG_DIRECTORY, ROUTER_CONTAINER
 
 
 class CommandEntry(NamedTuple):
@@ -123,6 +123,8 @@ ALIASES: Final[Mapping[str, str]] = {
     "check": "doctor", "diagnose": "doctor", "health": "doctor",
     "connections": "status connections", "ipam": "status ipam", "peers": "status peers",
     "targets": "status targets", "topology": "status topology", "dns": "status dns",
+    "hosts": "status", "host": "status", "nodes": "status", "node": "status",
+    "members": "status members", "services": "status services", "containers": "status services",
     "disconnect": "forget", "join": "launch --join TOKEN",
     "down": "stop", "up": "launch", "init": "launch", "install": "launch",
     "info": "status", "inspect": "report", "ls": "ps", "list": "ps", "ip": "ps",
@@ -135,6 +137,24 @@ ALIASES: Final[Mapping[str, str]] = {
     "service": "install-service", "systemd": "install-service",
     "proxy": "launch-proxy", "plugin": "launch-plugin", "router": "launch-router",
 }  # fmt: skip
+
+_REMOVAL: Final = (
+    "To remove a host, run 'weave reset' on it. If it is lost, see what removing it would do:\n"
+    "In an encrypted mesh: weave revoke --dry-run HOST\n"
+    "Without encryption: weave rmpeer --dry-run HOST"
+)
+_BACKUP: Final = (
+    f"A host's backup is a copy of {CONFIG_DIRECTORY}, which holds its secrets.\n"
+    "The steps to make and restore one are in the manual, in docs/guides/backup.md."
+)
+#: Tasks that no single command does.
+_TASKS: Final = {
+    "rm": _REMOVAL,
+    "remove": _REMOVAL,
+    "delete": _REMOVAL,
+    "backup": _BACKUP,
+    "restore": _BACKUP,
+}
 
 
 def suggest_command(name: str) -> str | None:
@@ -156,6 +176,6 @@ def suggest_command(name: str) -> str | None:
 def unknown_command(name: str) -> UsageError:
     """Build the error for an unknown command."""
     suggested = suggest_command(name)
-    suggestion = f"Did you mean '{suggested}'?\n" if suggested else ""
-    hint = f"{suggestion}Run 'weave help --all' for a list of commands."
+    advice = _TASKS.get(name.lower()) or (suggested and f"Did you mean '{suggested}'?")
+    hint = "\n".join(filter(None, (advice, "Run 'weave help --all' for a list of commands.")))
     return UsageError(f"unknown command: {name}", hint=hint, code=Code.UNKNOWN_COMMAND)

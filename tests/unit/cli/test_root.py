@@ -32,6 +32,8 @@ Output = pytest.CaptureFixture[str]
         ("up", "weave launch"),
         ("down", "weave stop"),
         ("peers", "weave status peers"),
+        ("hosts", "weave status"),
+        ("services", "weave status services"),
         ("ping", "weave connectivity test"),
         ("logs", "docker logs weave"),
         ("frobnicate", None),
@@ -49,6 +51,20 @@ def test_letter_case_of_commands_does_not_matter(api: CannedRouterApi, line: str
     assert root.run(line.lower().split()) == 0
     clean = capsys.readouterr()
     assert (root.run(line.split()), capsys.readouterr()) == (0, clean)
+
+
+@pytest.mark.parametrize(
+    ("line", "advice"),
+    [
+        ("rm host2", ("weave reset", "weave revoke --dry-run HOST", "weave rmpeer --dry-run HOST")),
+        ("Remove host2", ("weave revoke --dry-run HOST",)),
+        ("backup", ("/var/lib/weave-config", "docs/guides/backup.md")),
+    ],
+)
+def test_a_task_without_a_command_is_explained(line: str, advice: tuple[str, ...], capsys: Output) -> None:
+    assert root.run(line.split()) == 1
+    error = capsys.readouterr().err
+    assert all(text in error for text in advice) and "Did you mean" not in error
 
 
 def test_suggested_commands_exist() -> None:
