@@ -33,7 +33,7 @@ from tests.sealed_overlay import sealed_overlay
 
 #: Docker changes these for the first bridge with IPv6, and does not change them back.
 _OF_DOCKER: Final = re.compile(r"sysctl: ipv6/conf/\w+/(force_)?forwarding:|ip6tables: :FORWARD DROP")
-_PAGES: Final = ("", "targets", "connections", "peers", "dns", "ipam", "topology", "config")
+_PAGES: Final = ("", "services", "targets", "connections", "peers", "dns", "ipam", "topology", "config")
 _COMMANDS: Final = (
     *(f"status {page}" for page in _PAGES),
     "ps",

@@ -169,7 +169,7 @@ def _complete(
         ("weave dns-add db ", []),
         (
             "weave status ",
-            ["targets", "connections", "peers", "members", "dns", "ipam", "topology", "config"],
+            ["services", "targets", "connections", "peers", "members", "dns", "ipam", "topology", "config"],
         ),
         ("weave status --watch top", ["topology"]),
         ("weave status peers ", []),

@@ -24,7 +24,16 @@ _PACKAGE = Path(weave_cli.__file__).parent
 _PROMISED = Path(__file__).with_name("promised-v1.txt")
 
 #: Kinds that come from a table instead of a literal in an `emit` call.
-_TABLE_KINDS = {"Targets", "Connections", "Peers", "Members", "Names", "AddressShares", "Topology"}
+_TABLE_KINDS = {
+    "Targets",
+    "Connections",
+    "Peers",
+    "Members",
+    "Services",
+    "Names",
+    "AddressShares",
+    "Topology",
+}
 
 
 def test_every_kind_has_a_schema_and_every_schema_a_kind() -> None:

@@ -14,6 +14,7 @@ _QUERIES: Final = {
     "status targets": "Targets",
     "status connections": "Connections",
     "status peers": "Peers",
+    "status services": "Services",
     "status dns": "Names",
     "status ipam": "AddressShares",
     "status topology": "Topology",

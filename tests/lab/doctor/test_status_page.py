@@ -64,7 +64,9 @@ def test_page_and_terminal_follow_real_hosts(
         page.shows(f"{_MARKUP} ✓ ok")
         page.shows(f"web.weave.local {address} weave")
         assert page.evaluate("document.images.length") == 0
-        assert _on_terminal(host1, "weave status").startswith("OK 2 hosts")
+        shown = _on_terminal(host1, "weave status")
+        assert shown.startswith("OK 2 hosts") and "Version:" not in shown
+        assert "not encrypted; 0 shared networks, 1 container more:" in shown
         assert host1.run("weave status").split()[0] == "Version:"
 
         host3.run("WEAVE_PASSWORD=other weave launch-router $HOST1", timeout=120)
@@ -79,6 +81,9 @@ def test_page_and_terminal_follow_real_hosts(
         page.shows(f"{_MARKUP} ✕ not responding")
         shown = _on_terminal(host1, "weave status")
         assert shown.startswith("PROBLEMS 2 of 3 hosts") and f"{_MARKUP} not responding" in shown
+        assert f"lost with {_MARKUP}: web" in shown
+        page.shows(f"lost with {_MARKUP}: web")
+        page.shows(f"web.weave.local {address} weave unreachable")
         lab.heal(host2)
         page.shows(f"{_MARKUP} ✓ ok", 90)
 

@@ -10,7 +10,7 @@ from tests.lab.operations import list_problems
 def wait_until_ok(host: LabHost, count: int) -> str:
     def read_status() -> str:
         with host.terminal("NO_COLOR=1 weave status") as terminal:
-            text = " ".join(terminal.wait_for("Version").split())
+            text = " ".join(terminal.wait_for("--details").split())
         return text if f"OK {count} hosts HOST" in text else ""
 
     text = until(read_status, 60, "status is OK")

@@ -54,7 +54,7 @@ def test_an_upgrade_keeps_the_peers_and_refuses_strangers(spare_trio):
     assert 0 < hint.index("weave relaunch --encrypt") < hint.index("weave connect OTHER_HOST")
     assert "admits only private addresses" in stranger.sh(f"weave connect {_SERVER}").stderr
     with stranger.terminal("NO_COLOR=1 weave status") as terminal:
-        status = " ".join(terminal.wait_for("Version").split())
+        status = " ".join(terminal.wait_for("--details").split())
     assert "does not admit this host's public address" in status
     assert 0 < status.index("weave relaunch --encrypt") < status.index("weave connect ADDRESS")
     wait_until_ok(server, 2)

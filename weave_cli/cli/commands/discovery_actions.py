@@ -19,11 +19,14 @@ from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.framework.session import docker_session
 from weave_cli.cli.output.console import format_list
 from weave_cli.deploy.router_call import call_router
+from weave_cli.deploy.status import read_report
 from weave_cli.deploy.stored_limit import read_only_networks
 from weave_cli.engine.client import open_docker, read_info
 from weave_cli.net.only_networks import Use, describe_refusal, format_option
 from weave_cli.router_api.container_calls import disable_discovery, enable_discovery, list_discovery
 from weave_cli.router_api.discovery import DEFAULT_PREFIXES, DiscoveryStatus, parse_prefixes
+from weave_cli.router_api.report.host_states import list_hosts
+from weave_cli.router_api.report.services import UNREACHABLE, list_services
 
 _READY_TIMEOUT_S: Final = 5.0
 _POLL_S: Final = 0.1
@@ -118,6 +121,20 @@ def show() -> None:
     _emit(networks, format_list(("NETWORK", "CONTAINERS", "DIRECTORY", "LABELS"), rows))
     for status in networks:
         warn_if_network_changed(status["network"])
+    if networks:
+        with suppress(RouterError):  # the list has been printed
+            _warn_of_unreachable_containers(networks)
+
+
+def _warn_of_unreachable_containers(networks: Sequence[DiscoveryStatus]) -> None:
+    """The count may include them, because their routes are held for a while."""
+    report = read_report(read_settings())
+    lost = [each for each in list_services(report, list_hosts(report)) if each.state == UNREACHABLE]
+    for status in networks:
+        if hosts := ", ".join(
+            sorted({each.host.label for each in lost if status["networkId"] in each.networks})
+        ):
+            get_output().notice(f"WARNING: {status['network']} has unreachable containers on {hosts}.")
 
 
 def warn_if_network_changed(network: str) -> None:

@@ -12,6 +12,7 @@ from weave_cli.base.errors import RouterError
 from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, GUEST_LINK
 from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.base.settings import Settings
+from weave_cli.cli.members.sole_services import report_sole_services
 from weave_cli.deploy.boot_guard import plan_boot_guard_removal
 from weave_cli.deploy.status import read_report
 from weave_cli.engine import lookup
@@ -36,6 +37,7 @@ def plan_takeover(
     for peer in dict.fromkeys(peers):
         size, name = _find_owned(report, peer)
         if size:
+            report_sole_services(report, [name], is_dry_run=True)
             yield PlannedAction(act="take over", kind=f"{size} addresses", name=f"of {peer}", of=f"({name})")
         else:
             on_notice(f"{peer} owns no addresses.")

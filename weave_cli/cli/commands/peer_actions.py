@@ -19,13 +19,16 @@ from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.commands.connect_result import wait_for_result
 from weave_cli.cli.commands.dry_run import plan_takeover
 from weave_cli.cli.framework.output_options import get_output, print_dry_run, report_no_effect
+from weave_cli.cli.members.sole_services import report_sole_services
 from weave_cli.cli.output.result import describe_error
 from weave_cli.deploy.router_call import call_router
 from weave_cli.deploy.status import read_report
 from weave_cli.net.addresses import normalize_ip, split_target
 from weave_cli.net.join_token import PREFIX as TOKEN_PREFIX
 from weave_cli.router_api.error_reasons import RequestRefusedError
+from weave_cli.router_api.report.host_states import list_hosts
 from weave_cli.router_api.report.reinstalled_hosts import find_takeover_hint
+from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.sync import RouterClient
 
 #: The plugin checks the host's /etc/hosts every 2 s and copies changes for the router.
@@ -96,6 +99,9 @@ def rmpeer(*, peers: tuple[str, ...], dry_run: bool) -> int:
     output = get_output()
     takeovers = []
     statuses = [ExitStatus.SUCCESS]
+    report = None
+    with suppress(RouterError):  # each takeover reports that
+        report = read_report(settings)
     for peer in peers:
         try:
             message, count = call_router(partial(RouterClient.take_over, peer=peer), settings)
@@ -110,10 +116,18 @@ def rmpeer(*, peers: tuple[str, ...], dry_run: bool) -> int:
             if count == 0:
                 reason = f"no other host named {peer} owns addresses; see 'weave status ipam'."
                 statuses.append(report_no_effect(reason))
+            elif report:
+                report_sole_services(report, _find_absent(report, peer), is_dry_run=False)
             _warn_about_membership(peer, settings)
             takeovers.append({"peer": peer, "message": message, "error": None})
     output.emit("Takeovers", {"takeovers": takeovers})
     return max(statuses)
+
+
+def _find_absent(report: Report, peer: str) -> list[str]:
+    """Return the peer names that `peer` stands for. A connected host may have the same nickname."""
+    hosts = list_hosts(report)
+    return [host.key for host in hosts if peer in (host.key, host.label) and not host.is_in_mesh]
 
 
 def _warn_about_membership(peer: str, settings: Settings) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import sys
 import time
+from contextlib import suppress
 from typing import Final
 
 from weave_cli.base.clock import read_steady
@@ -14,6 +15,7 @@ from weave_cli.base.escaping import escape_line
 from weave_cli.base.plan import PlannedAction
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.framework.output_options import get_output, print_dry_run
+from weave_cli.cli.members.sole_services import report_sole_services
 from weave_cli.cli.output.console import format_list
 from weave_cli.deploy.router_call import call_router
 from weave_cli.deploy.status import read_report
@@ -94,6 +96,9 @@ def list_invitations() -> None:
 def revoke(*, host: str, force: bool, dry_run: bool) -> None:
     settings = read_settings()
     output = get_output()
+    report = None
+    with suppress(RouterError):  # it is only for a notice, and must not prevent a revocation
+        report = read_report(settings)
     plan = call_router(lambda api: api.send(members.revoke(host, force=force, dry_run=dry_run)), settings)
     cut_off = ", ".join(plan["cutOff"])
     if not (dry_run or plan["isDone"]):
@@ -102,6 +107,8 @@ def revoke(*, host: str, force: bool, dry_run: bool) -> None:
             hint="Upgrade weave there first, or use --force.",
             code=Code.HOSTS_CUT_OFF,
         )
+    if report:
+        report_sole_services(report, [plan["peer"]], is_dry_run=dry_run)
     for successor in plan.get("successors", ()):
         output.notice(f"That host has joined again as {successor}, and stays a member.", NoticeCode.NOTE)
     if plan["invited"]:

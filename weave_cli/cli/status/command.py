@@ -16,7 +16,17 @@ from weave_cli.cli.framework.options import duration_option
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.framework.suggestions import single_choice
 
-_PAGES: Final = ("targets", "connections", "peers", "members", "dns", "ipam", "topology", "config")
+_PAGES: Final = (
+    "services",
+    "targets",
+    "connections",
+    "peers",
+    "members",
+    "dns",
+    "ipam",
+    "topology",
+    "config",
+)
 
 
 class _StatusCommand(WeaveCommand):
@@ -39,6 +49,7 @@ class _StatusCommand(WeaveCommand):
 
 
 @command("status", kind=_StatusCommand, needs=Needs.SOCKETS)
+@click.option("--details", is_flag=True, help="On a terminal, add the details that a pipe gets")
 @duration_option("--watch", bare="2s", help="Refresh at this interval until Ctrl-C (default 2s)")
 @click.option(
     "--svg",
@@ -55,14 +66,17 @@ class _StatusCommand(WeaveCommand):
     metavar=f"[{'|'.join(_PAGES)}]",
     shell_complete=single_choice(*_PAGES),
 )
-def status(*, topics: tuple[str, ...], watch: float | None, svg: str | None, dot: bool, web: bool) -> int:
+def status(
+    *, topics: tuple[str, ...], details: bool, watch: float | None, svg: str | None, dot: bool, web: bool
+) -> int:
     """Show the state of this host and of the mesh.
 
-    On a terminal, hosts with problems are listed first.
+    On a terminal, this shows the verdict, the hosts with problems first, and the services lost with them.
 
-    Name a page for details. 'topology' draws the mesh with the overlay and latency of each connection, and
-    shows which hosts are missing. 'members' shows when each host of an encrypted mesh joined, and who
-    invited it. 'config' shows the stored options, without secrets, also while weave is stopped.
+    Name a page for more. 'services' shows what runs on which host. 'topology' draws the mesh with the overlay
+    and latency of each connection, and shows which hosts are missing. 'members' shows when each host of an
+    encrypted mesh joined, and who invited it. 'config' shows the stored options, without secrets, also while
+    weave is stopped.
 
     Except for 'config', the exit status is 1 if the router is unreachable; without a page, also if it is not
     ready.
@@ -71,8 +85,10 @@ def status(*, topics: tuple[str, ...], watch: float | None, svg: str | None, dot
     output = get_output()
     page = "/".join(topics)
     is_drawn = svg is not None or dot
-    if web and (page or is_drawn or watch is not None or output.is_json):
+    if web and (page or details or is_drawn or watch is not None or output.is_json):
         raise click.UsageError("--web takes no page and no other option")
+    if details and page:
+        raise click.UsageError("--details takes no page")
     if is_drawn and page != "topology":
         raise click.UsageError("--svg and --dot are for 'weave status topology'")
     if watch is not None and (is_drawn or output.is_json):
@@ -89,11 +105,11 @@ def status(*, topics: tuple[str, ...], watch: float | None, svg: str | None, dot
     if web:
         pages.open_web_page(settings)
     elif watch is not None:
-        pages.watch(page, settings, every_s=watch)
+        pages.watch(page, settings, every_s=watch, wants_details=details)
     elif is_drawn and not output.is_json:
         pages.write_picture(settings, svg, wants_dot=dot)
     else:
-        is_ready = pages.emit_page(page, settings, output)
+        is_ready = pages.emit_page(page, settings, output, wants_details=details)
     return ExitStatus.SUCCESS if is_ready else ExitStatus.FAILURE
 
 

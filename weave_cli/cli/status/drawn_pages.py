@@ -11,12 +11,15 @@ from shutil import get_terminal_size
 
 from weave_cli.base.settings import wants_ascii
 from weave_cli.cli.output.console import has_colour
-from weave_cli.cli.status.host_table import draw_connections, draw_hosts
+from weave_cli.cli.status.host_table import draw_connections, draw_hosts, draw_totals
 from weave_cli.router_api.report.reports import Report
 
 
-def draw_page(page: str, report: Report, pending: Sequence[str] | None) -> str:
-    """Draw the topology, the table of connections or names or, without a page, the host table."""
+def draw_page(page: str, report: Report, pending: Sequence[str] | None, networks: int | None = None) -> str:
+    """Draw the topology, the table of connections or names or, without a page, the host table.
+
+    networks: the number of shared networks, if the totals are to follow the host table.
+    """
     encoding = sys.stdout.encoding or "ascii"
     colour = has_colour()
     # Rich would use the size of stdin or stderr for a pipe, so that its text would depend on the window.
@@ -35,5 +38,7 @@ def draw_page(page: str, report: Report, pending: Sequence[str] | None) -> str:
         lines = list(draw_connections(report, width=width, colour=colour))
     else:
         lines = list(draw_hosts(report, pending, width=width, colour=colour))
+    if networks is not None:
+        lines += draw_totals(report, networks, width=width)
     # Replace characters in nicknames that the terminal cannot encode.
     return "\n".join([*lines, ""]).encode(encoding, "replace").decode(encoding)

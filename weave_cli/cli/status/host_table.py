@@ -10,13 +10,16 @@ from rich.text import Text
 
 from weave_cli.base.durations import describe_duration, format_milliseconds
 from weave_cli.base.escaping import escape_line
+from weave_cli.base.plurals import format_count
 from weave_cli.cli.output.rendering import make_table, measure, render, styled
 from weave_cli.cli.output.wrapping import wrap_prose
 from weave_cli.router_api.report.connections import LIVE_STATES, find_failure, find_peer, is_self
+from weave_cli.router_api.report.encryption import describe_encryption, describe_old_password
 from weave_cli.router_api.report.host_states import Host, HostState, list_hosts
 from weave_cli.router_api.report.mesh import ROUND_TRIP, LocalConnection
 from weave_cli.router_api.report.networks import describe_with_fix
 from weave_cli.router_api.report.reports import Report
+from weave_cli.router_api.report.services import UNREACHABLE, describe_losses, list_services
 from weave_cli.router_api.report.summary import describe_versions, list_notes, reach_verdict
 
 #: Up to this many healthy hosts get a line each.
@@ -62,12 +65,30 @@ def draw_hosts(
         yield f"{len(rest)} more: {', '.join(dict.fromkeys(host.state for host in rest))}"
     if len(healthy) > _MAX_HEALTHY_ROWS:
         yield f"{len(healthy)} {'more' if listed else 'other'} hosts: {_describe_healthy(healthy)}"
+    for loss in describe_losses(report, hosts)[:_MAX_PROBLEMS]:
+        yield from wrap_prose(escape_line(loss), width)
     if refusing := next((host for host in hosts if host.refuses_address), None):
         yield from wrap_prose(escape_line(f"To fix it: {refusing.fix}"), width)
     for note in filter(None, (*list_notes(hosts), describe_versions(report))):
         yield from _draw_remark("note:", note, width)
     for subject in verdict.unchecked:
         yield from _draw_remark("not checked:", subject, width)
+
+
+def draw_totals(report: Report, networks: int, *, width: int) -> Iterator[str]:
+    """Yield the lines that replace Weave Net's details: encryption, and the size of the whole mesh."""
+    counts = [format_count(networks, "shared network")]
+    if "DNS" in report:
+        services = list_services(report, list_hosts(report))
+        states = [container.state for service in services for container in service.containers]
+        lost = f" ({states.count(UNREACHABLE)} unreachable)" if UNREACHABLE in states else ""
+        counts.append(format_count(len(states), "container") + lost)
+    yield from wrap_prose(f"{describe_encryption(report['Router'])}; {', '.join(counts)}", width)
+    if listed := report.get("OnlyNetworks"):
+        yield from _draw_remark("OnlyNetworks:", ", ".join(listed), width)
+    for label, text in describe_old_password(report["Router"]):
+        yield from _draw_remark(f"{label}:", text, width)
+    yield from wrap_prose("more: 'weave status services', 'weave status --details'", width)
 
 
 def _draw_remark(label: str, text: str, width: int) -> Iterable[str]:

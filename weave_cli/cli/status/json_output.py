@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from weave_cli.base.error_codes import Code
@@ -11,16 +11,24 @@ from weave_cli.base.errors import RouterError
 from weave_cli.base.names import MESH_NETWORK, SWARM_DRIVER
 from weave_cli.base.settings import Settings
 from weave_cli.cli.output.result import Data, Output
+from weave_cli.cli.status.service_table import services_as_data
 from weave_cli.deploy.status import DaemonStatus, read_daemon_status, read_report
 from weave_cli.router_api.container_records import Health
-from weave_cli.router_api.report.dns import Dns, DnsContainer, list_live_names, map_named_addresses
+from weave_cli.router_api.report.dns import Dns, DnsContainer, list_live_names
 from weave_cli.router_api.report.exposures import ExposureStatus
+from weave_cli.router_api.report.host_states import list_hosts
 from weave_cli.router_api.report.ipam import Ipam, find_ring_state, list_owners
 from weave_cli.router_api.report.leaks import Leaks
 from weave_cli.router_api.report.limited_names import read_names
 from weave_cli.router_api.report.mesh import CONNECTION_STATES, Peer, PeerConnection
 from weave_cli.router_api.report.networks import ASK_DOCTOR, NetworkProblem, describe_problem, format_fix
 from weave_cli.router_api.report.reports import Report, Storage
+from weave_cli.router_api.report.services import (
+    UNREACHABLE,
+    assess_addresses,
+    describe_losses,
+    find_unreachable,
+)
 from weave_cli.router_api.report.summary import reach_verdict
 from weave_cli.router_api.responses import NoAllocatorError, NoDnsError
 from weave_cli.router_api.sync import STATUS_TIMEOUT_S
@@ -79,11 +87,12 @@ def _verdict(report: Report | None, pending: Sequence[str] | None) -> dict[str, 
         problem = "the router does not respond"
         return {"healthy": False, "summary": problem, "problems": [problem], "unchecked": []}
     verdict = reach_verdict(report, pending)
+    networks = map(describe_problem, report.get("NetworkProblems", ()))
     hosts = (f"{host.label} is {host.state}: {host.reason}" for host in verdict.hosts if host.needs_attention)
     return {
         "healthy": verdict.is_healthy,
         "summary": verdict.summary,
-        "problems": [*verdict.problems, *map(describe_problem, report.get("NetworkProblems", ())), *hosts],
+        "problems": [*verdict.problems, *networks, *hosts, *describe_losses(report, verdict.hosts)],
         "unchecked": verdict.unchecked,
     }
 
@@ -212,7 +221,8 @@ def dns(report: Report) -> dict[str, Any]:
     """Return the data of `weave status dns`, without removed names."""
     if (section := read_names(report)) is None:
         raise NoDnsError
-    rows = map_named_addresses(section)
+    unreachable = find_unreachable(list_hosts(report))
+    rows = assess_addresses(section, unreachable)
     return {
         "domain": section["Domain"],
         "entries": [
@@ -228,17 +238,18 @@ def dns(report: Report) -> dict[str, Any]:
             for entry in list_live_names(section)
             for row in [rows[entry["Origin"], entry["ContainerID"], entry["Address"]]]
         ],
-        "containers": [_container(record) for record in section.get("Containers", ())],
+        "containers": [_container(record, unreachable) for record in section.get("Containers", ())],
     }
 
 
-def _container(record: DnsContainer) -> dict[str, Any]:
+def _container(record: DnsContainer, unreachable: Container[str]) -> dict[str, Any]:
+    health = UNREACHABLE if record["Origin"] in unreachable else record["Health"]
     return {
         "id": record["ContainerID"],
         "name": record["Name"],
         "origin": record["Origin"],
         "service": record["Service"] or None,
-        "health": None if record["Health"] == Health.NONE else record["Health"],
+        "health": None if health == Health.NONE else health,
         "endpoints": [
             {
                 "network": endpoint["Network"] or MESH_NETWORK,
@@ -366,6 +377,7 @@ _PAGES: Final[Mapping[str, tuple[str, Callable[[Report], Data]]]] = {
     "connections": ("Connections", connections),
     "members": ("Members", members),
     "peers": ("Peers", peers),
+    "services": ("Services", services_as_data),
     "dns": ("Names", dns),
     "ipam": ("AddressShares", ipam),
     "topology": ("Topology", topology),

@@ -8,9 +8,10 @@ from rich.text import Text
 
 from weave_cli.cli.output.rendering import make_long_table, render, styled
 from weave_cli.router_api.container_records import Health
-from weave_cli.router_api.report.dns import map_named_addresses
+from weave_cli.router_api.report.host_states import list_hosts
 from weave_cli.router_api.report.limited_names import describe_name_limit, read_names
 from weave_cli.router_api.report.reports import Report
+from weave_cli.router_api.report.services import UNREACHABLE, assess_addresses, find_unreachable
 from weave_cli.router_api.responses import NoDnsError
 
 #: The names are last, because one container may have many.
@@ -21,7 +22,12 @@ _STYLES: Final[dict[str, str]] = {
     Health.PAUSED: "warn",
     Health.STOPPING: "warn",
     Health.UNHEALTHY: "bad",
+    UNREACHABLE: "bad",
 }
+
+
+def style_health(health: str) -> Text:
+    return styled(health, _STYLES.get(health, ""))
 
 
 def draw_names(report: Report, *, colour: bool = False) -> list[str]:
@@ -29,14 +35,14 @@ def draw_names(report: Report, *, colour: bool = False) -> list[str]:
     if (dns := read_names(report)) is None:
         raise NoDnsError
     nicknames = {peer["Name"]: peer["NickName"] for peer in report["Router"]["Peers"]}
+    unreachable = find_unreachable(list_hosts(report))
     entries = sorted(
         (row.network, row.service, ", ".join(row.names), nicknames.get(host, host), ip, owner, row.health)
-        for (host, owner, ip), row in map_named_addresses(dns).items()
+        for (host, owner, ip), row in assess_addresses(dns, unreachable).items()
     )
     rows: list[list[str | Text]] = [[*_HEADER]]
     for network, service, names, host, ip, owner, health in entries:
-        state = styled(health, _STYLES.get(health, ""))
-        cells: list[str | Text] = [owner[:12], host, network, service, state, ip, names]
+        cells: list[str | Text] = [owner[:12], host, network, service, style_health(health), ip, names]
         rows.append([cell or "-" for cell in cells])
     lines = render(make_long_table(rows), colour=colour)
     return [*lines, "", limit] if (limit := describe_name_limit(report)) else lines

@@ -26,6 +26,7 @@ from weave_cli.cli.output.result import Output
 from weave_cli.deploy.router_call import call_router
 from weave_cli.deploy.status import read_daemon_status, read_report
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
+from weave_cli.router_api.network_calls import list_networks
 from weave_cli.router_api.responses import NoAllocatorError, NoDnsError
 from weave_cli.router_api.sync import STATUS_TIMEOUT_S, RouterHangsError
 
@@ -39,11 +40,11 @@ class _Overview(NamedTuple):
     host_table: str
     """Empty unless the output is a terminal."""
     text: str
-    """The router's page, or the error."""
+    """The router's page, or the error. Empty if the host table stands alone."""
     hangs: bool = False
 
 
-def emit_page(page: str, settings: Settings, output: Output) -> bool:
+def emit_page(page: str, settings: Settings, output: Output, *, wants_details: bool) -> bool:
     """Print a page, or the overview if `page` is empty, and return whether the router is ready."""
     is_ready = True
     hangs = False
@@ -60,12 +61,13 @@ def emit_page(page: str, settings: Settings, output: Output) -> bool:
         is_ready, text = _read_page(page, settings)
         (show_raw if is_ready else print_stderr)(text)
     else:
-        is_ready, host_table, text, hangs = _read_overview(settings)
+        is_ready, host_table, text, hangs = _read_overview(settings, wants_details=wants_details)
         show(host_table)
-        (show if is_ready else print_wrapped)(text)
-        show("\n".join([*_list_services(settings), ""]))
-        if "PROBLEMS" in (headline := host_table.partition("\n")[0]):
-            show(headline)  # repeated, because the top may have scrolled out of a small window
+        if text:
+            (show if is_ready else print_wrapped)(text)
+            show("\n".join([*_list_services(settings), ""]))
+            if "PROBLEMS" in (headline := host_table.partition("\n")[0]):
+                show(headline)  # repeated, because the top may have scrolled out of a small window
     # On a terminal, the overview has these in its host table, unless the router is down.
     lacks_table = not is_ready or output.is_json or not sys.stdout.isatty()
     if page == "config" or (not page and lacks_table and not hangs):  # the comparison calls the router
@@ -76,14 +78,15 @@ def emit_page(page: str, settings: Settings, output: Output) -> bool:
     return is_ready
 
 
-def watch(page: str, settings: Settings, *, every_s: float) -> None:
+def watch(page: str, settings: Settings, *, every_s: float, wants_details: bool) -> None:
     """Print a page repeatedly until Ctrl-C."""
     from weave_cli.cli.status.watch import watch_page
 
-    watch_page(partial(_read_watched, page, settings), title=f"weave status {page}".strip(), every_s=every_s)
+    read = partial(_read_watched, page, settings, wants_details=wants_details)
+    watch_page(read, title=f"weave status {page}".strip(), every_s=every_s)
 
 
-def _read_overview(settings: Settings) -> _Overview:
+def _read_overview(settings: Settings, *, wants_details: bool) -> _Overview:
     try:
         reply = call_router(lambda api: api.get_status(), settings, STATUS_TIMEOUT_S)
     except WeaveError as error:
@@ -91,6 +94,9 @@ def _read_overview(settings: Settings) -> _Overview:
     host_table = ""
     if reply.is_success and sys.stdout.isatty():
         with suppress(RouterError):  # the router has just exited
+            if not wants_details:
+                networks = call_router(lambda api: api.send(list_networks()), settings, STATUS_TIMEOUT_S)
+                return _Overview(True, _draw("", settings, len(networks)).rstrip("\n"), "")
             host_table = _draw("", settings)
     return _Overview(reply.is_success, host_table, reply.text.rstrip("\n"))
 
@@ -114,6 +120,10 @@ def _read_page(page: str, settings: Settings) -> tuple[bool, str]:
         from weave_cli.cli.members.table import format_members
 
         return True, format_members(read_report(settings, STATUS_TIMEOUT_S))
+    if page == "services":
+        from weave_cli.cli.status.service_table import format_services
+
+        return True, format_services(read_report(settings, STATUS_TIMEOUT_S))
     if page == "topology" or (page in ("connections", "dns") and sys.stdout.isatty()):
         return True, _draw(page, settings)
     reply = call_router(lambda api: api.get_status([page]), settings, STATUS_TIMEOUT_S)
@@ -128,11 +138,11 @@ def _read_page(page: str, settings: Settings) -> tuple[bool, str]:
     return reply.is_success, _colour_states(reply.text)
 
 
-def _read_watched(page: str, settings: Settings) -> str:
+def _read_watched(page: str, settings: Settings, *, wants_details: bool) -> str:
     """Return the page or the error, so that --watch continues while the router is down."""
     if not page:
-        _, host_table, text, _ = _read_overview(settings)
-        return "\n".join(filter(None, [host_table, text, *_list_services(settings)]))
+        _, host_table, text, _ = _read_overview(settings, wants_details=wants_details)
+        return "\n".join(filter(None, [host_table, text, *_list_services(settings)])) if text else host_table
     try:
         return _read_page(page, settings)[1]
     except RouterError as error:
@@ -148,11 +158,11 @@ def _colour_states(text: str) -> str:
     return _STATE.sub(lambda match: painted[match[0]], text)
 
 
-def _draw(page: str, settings: Settings) -> str:
+def _draw(page: str, settings: Settings, networks: int | None = None) -> str:
     from weave_cli.cli.status.drawn_pages import draw_page
 
     return draw_page(
-        page, read_report(settings, STATUS_TIMEOUT_S), [] if page else _describe_pending(settings)
+        page, read_report(settings, STATUS_TIMEOUT_S), [] if page else _describe_pending(settings), networks
     )
 
 

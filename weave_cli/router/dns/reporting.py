@@ -2,20 +2,21 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.names import format_peer_name
 from weave_cli.net.addresses import format_address
 from weave_cli.net.network_limit import NetworkLimit
 from weave_cli.router.dns.records.own_service import list_hidden_containers
-from weave_cli.router.dns.records.table import RecordTable
+from weave_cli.router.dns.records.table import RecordTable, StoredRecord
 from weave_cli.router.dns.registry.registry import NameRegistry
 from weave_cli.router.dns.server.server import DnsServer
 from weave_cli.router_api.container_records import ContainerRecord, format_record
-from weave_cli.router_api.report.dns import Dns, DnsNetwork
+from weave_cli.router_api.report.dns import Dns, DnsContainer, DnsNetwork
 
 
 def report_names(registry: NameRegistry, server: DnsServer, records: RecordTable) -> Dns:
-    current = sorted((s for s in records if not s.is_former), key=lambda s: (s.origin, s.record.name))
     return {
         "Domain": registry.domain,
         "Upstream": list(server.upstream_servers()),
@@ -32,14 +33,7 @@ def report_names(registry: NameRegistry, server: DnsServer, records: RecordTable
             }
             for entry in registry.entries()
         ],
-        "Containers": [
-            {
-                **format_record(_escape_record(stored.record)),
-                "Health": stored.record.health.value,
-                "Origin": format_peer_name(stored.origin),
-            }
-            for stored in current
-        ],
+        "Containers": report_containers(stored for stored in records if not stored.is_former),
         "Services": [
             {
                 "Origin": format_peer_name(origin),
@@ -60,6 +54,17 @@ def report_names(registry: NameRegistry, server: DnsServer, records: RecordTable
             for client, name, container in list_hidden_containers(records, registry.domain)
         ],
     }
+
+
+def report_containers(records: Iterable[StoredRecord]) -> list[DnsContainer]:
+    return [
+        {
+            **format_record(_escape_record(stored.record)),
+            "Health": stored.record.health.value,
+            "Origin": format_peer_name(stored.origin),
+        }
+        for stored in sorted(records, key=lambda stored: (stored.origin, stored.record.name))
+    ]
 
 
 def report_listed_networks(limit: NetworkLimit) -> list[DnsNetwork]:

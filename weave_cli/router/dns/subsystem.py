@@ -21,7 +21,7 @@ from weave_cli.router.dns.records.stored_services import StoredServices
 from weave_cli.router.dns.registry.previous_names import RecoveringNames
 from weave_cli.router.dns.registry.registry import CHANNEL, CHANNEL6, NameRegistry
 from weave_cli.router.dns.registry.stored_names import PersistentNames, save_name_snapshot, take_name_snapshot
-from weave_cli.router.dns.reporting import report_listed_networks, report_names
+from weave_cli.router.dns.reporting import report_containers, report_listed_networks, report_names
 from weave_cli.router.dns.server.address import DnsAddressFollower
 from weave_cli.router.dns.server.clients import RecursionPolicy
 from weave_cli.router.dns.server.server import DnsServer
@@ -94,6 +94,8 @@ class DnsSubsystem(Subsystem):
 
     def add_to(self, report: Report) -> None:
         report["DNS"] = report_names(self.registry, self.server, self.records.table)
+        if former := self.records.list_former():
+            report["DNS"]["FormerContainers"] = report_containers(former)
         if self._context.limit.names:
             report["DNS"]["ListedNetworks"] = report_listed_networks(self._context.limit)
 

@@ -27,7 +27,7 @@ from weave_cli.net.addresses import (
 from weave_cli.net.ipv6 import find_ipv4
 from weave_cli.net.network_definition import Definition
 from weave_cli.net.roles import Role
-from weave_cli.router_api.report.dns import map_named_addresses
+from weave_cli.router_api.report.encryption import describe_encryption
 from weave_cli.router_api.report.host_states import Host
 from weave_cli.router_api.report.limited_names import describe_name_limit, read_names
 from weave_cli.router_api.report.mesh import Member, describe_joining
@@ -35,6 +35,7 @@ from weave_cli.router_api.report.mesh_lines import choose_lines
 from weave_cli.router_api.report.networks import HostExposure, describe_reason, format_fix
 from weave_cli.router_api.report.outages import describe_outages
 from weave_cli.router_api.report.reports import Report
+from weave_cli.router_api.report.services import assess_addresses, describe_losses, find_unreachable
 from weave_cli.router_api.report.summary import describe_versions, list_notes, reach_verdict
 from weave_cli.router_api.shared_networks import NetworkEntry
 
@@ -85,11 +86,11 @@ def make_overview(
         if first in labels and second in labels:
             unlinked[first].append(labels[second])
             unlinked[second].append(labels[first])
-    containers = _list_containers(report, _list_subnets(report, networks, subnet6), default_network)
+    containers = _list_containers(report, others, _list_subnets(report, networks, subnet6), default_network)
     ranges = _list_ranges(report)
     total = report["IPAM"]["RangeNumIPs"] if "IPAM" in report else 0
     members = {member["Name"]: member for member in router.get("Members", ())}
-    about = [f"As seen from {own.label}", f"weave {report['Version']}", _describe_encryption(report)]
+    about = [f"As seen from {own.label}", f"weave {report['Version']}", describe_encryption(router)]
     if "DNS" not in report:
         about.append("containers are not listed without weaveDNS")
     notes = (*list_notes(others), describe_versions(report), describe_outages(router.get("Outages")))
@@ -98,7 +99,7 @@ def make_overview(
         "isHealthy": verdict.is_healthy,
         "summary": verdict.summary,
         "about": " · ".join(about),
-        "problems": verdict.problems,
+        "problems": [*verdict.problems, *describe_losses(report, others)],
         "unchecked": verdict.unchecked,
         "notes": list(filter(None, (*notes, describe_name_limit(report)))),
         "networks": _list_networks(report, networks, exposures or {}, labels, default_network),
@@ -173,12 +174,6 @@ def _list_facts(network: Definition) -> list[str]:
     return list(filter(None, facts))
 
 
-def _describe_encryption(report: Report) -> str:
-    if not report["Router"]["Encryption"]:
-        return "not encrypted"
-    return "encrypted outside trusted subnets" if report["Router"]["TrustedSubnets"] else "encrypted"
-
-
 def _describe_member(member: Member | None) -> dict[str, Any]:
     if member is None:
         return {"joined": "", "joinedAt": None, "invitedBy": ""}
@@ -240,14 +235,14 @@ def _find_network(address: int, subnets: Sequence[tuple[str, Cidr]]) -> str:
 
 
 def _list_containers(
-    report: Report, subnets: Sequence[tuple[str, Cidr]], default_network: str
+    report: Report, others: Sequence[Host], subnets: Sequence[tuple[str, Cidr]], default_network: str
 ) -> defaultdict[str, list[dict[str, Any]]]:
     """List the containers by host, with one entry per address.
 
     Routers know remote containers only through weaveDNS.
     """
     dns = read_names(report)
-    rows = map_named_addresses(dns) if dns else {}
+    rows = assess_addresses(dns, find_unreachable(others)) if dns else {}
     hubs = {
         (record["Origin"], address)
         for record in (dns.get("Containers", ()) if dns else ())

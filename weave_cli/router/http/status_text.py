@@ -12,6 +12,7 @@ from weave_cli.net.join_advice import describe_revocation
 from weave_cli.router_api.report.address_conflicts import describe_overlap_with_fix
 from weave_cli.router_api.report.devices import describe_device_problems
 from weave_cli.router_api.report.dns import list_live_names
+from weave_cli.router_api.report.encryption import describe_old_password
 from weave_cli.router_api.report.exposures import describe_exposure
 from weave_cli.router_api.report.ipam import Ipam, RingState, describe_pause, find_ring_state, list_owners
 from weave_cli.router_api.report.limited_names import read_names
@@ -19,7 +20,6 @@ from weave_cli.router_api.report.mesh import (
     CONNECTION_STATES,
     ROUND_TRIP,
     LocalConnection,
-    Router,
     describe_conflict,
     describe_missing_address,
 )
@@ -140,17 +140,10 @@ def _router_block(report: Report) -> str:
         *(("Duplicate", text) for text in list_duplicate_problems(report)),
         *(("Overlap", describe_overlap_with_fix(row)) for row in report.get("OverlappingNetworks", ())),
         *([("Note", describe_versions(report))] if "OtherVersions" in report else []),
-        *_describe_old_password(router),
+        *describe_old_password(router),
         *([] if router.get("IsAdmitted", True) else [("Revoked", describe_revocation(listed))]),
         *([("Storage", describe_storage(report["Storage"]))] if "Storage" in report else []),
     )
-
-
-def _describe_old_password(router: Router) -> Iterable[tuple[str, str]]:
-    """Yield the status line that shows whether the old password is still needed."""
-    if (users := router.get("OldPasswordUsers")) is not None:
-        names = ", ".join(user["NickName"] for user in users)
-        yield "OldPassword", f"used by {names}" if users else "accepted, but no connected host uses it"
 
 
 def describe_allocator(ipam: Ipam) -> str:

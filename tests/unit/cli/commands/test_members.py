@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from tests.fakes.mesh_reports import mesh_report
 from tests.unit.net.tokens import TEXT
 from weave_cli.cli import root
 
@@ -13,7 +14,10 @@ _PLAN = {"host": "host2", "peer": _PEER, "cutOff": [], "invited": [], "awaited":
 
 def respond_to_revoke(api, *, owners=(), **plan):
     api.answers["POST /revoke"] = (200, json.dumps(_PLAN | plan))
-    api.answers["GET /report"] = (200, json.dumps({"IPAM": {"Entries": [{"Peer": peer} for peer in owners]}}))
+    report = mesh_report(1, gone=["host2"] * len(owners))
+    for entry, peer in zip(report["IPAM"]["Entries"], owners, strict=True):
+        entry["Peer"] = peer
+    api.answers["GET /report"] = (200, json.dumps(report))
 
 
 @pytest.mark.parametrize("text", ["", TEXT], ids=["empty", "token"])
@@ -74,7 +78,7 @@ def test_dry_run_names_all_affected_hosts(api, capsys):
     output = capsys.readouterr()
     assert "cut off host old" in output.out and "revoke host worker (ephemeral and stopped)" in output.out
     assert "Not reachable from here: far." in output.err
-    assert api.asked[0][1].endswith("dry-run=True")
+    assert api.asked[-1][1].endswith("dry-run=True")
 
 
 def test_revocation_of_a_former_key_names_locked_out_hosts_and_no_addresses(api, capsys):

@@ -69,6 +69,7 @@ def test_nicknames_stay_literal_in_a_narrow_ascii_window(
 ) -> None:
     report = mesh_report(3, nicknames={1: "[/i]", 2: "[/b]:cat:"})
     api.answers |= {"GET /report": (200, json.dumps(report)), "GET /status": (200, "")}
+    api.answers["GET /network"] = (200, "[]")
     monkeypatch.setenv("COLUMNS", "20")
     monkeypatch.setenv("LC_ALL", "C")
     monkeypatch.setattr(sys.stdout, "isatty", lambda: True)

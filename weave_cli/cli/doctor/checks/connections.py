@@ -40,6 +40,7 @@ from weave_cli.router_api.report.lower_mtu import list_black_holes
 from weave_cli.router_api.report.mesh import KERNEL_OVERLAYS, FallbackCode, LocalConnection, Router
 from weave_cli.router_api.report.mtu import is_at_minimum
 from weave_cli.router_api.report.reports import Report
+from weave_cli.router_api.report.services import describe_losses
 from weave_cli.router_api.report.slow_paths import explain_sleeve
 
 _CUT_OFF: Final = "containers on the two hosts cannot reach each other"
@@ -53,6 +54,7 @@ def check_mesh(context: CheckContext) -> Iterator[Finding]:
             context.report["Router"], listed, mtu=mtu, underlay_mtu=read_underlay_mtu()
         )
         yield from check_absent_hosts(context.report)
+        yield from check_lost_services(context.report)
         yield from check_moved_hosts(context.report)
         yield from check_relayed_hosts(context.report)
         yield from check_outages(context.report["Router"])
@@ -263,6 +265,12 @@ def check_absent_hosts(report: Report) -> Iterator[Finding]:
         is_absent = not host.is_in_mesh or host.is_silent
         if is_absent and (not host.is_dialled or (host.owned and host.state is HostState.GONE)):
             yield _explain_absence(host)
+
+
+def check_lost_services(report: Report) -> Iterator[Finding]:
+    for loss in describe_losses(report, list_hosts(report)):
+        fix = advise("reconnect that host, or move its services; 'weave status services' lists them")
+        yield warning("connections.services", loss, why="no reachable host runs these services", fix=fix)
 
 
 def _explain_absence(host: Host) -> Finding:

@@ -90,6 +90,8 @@ class RecordReplicator(Gossiper):
         self._requests: dict[PeerName, _PendingRequest] = {}
         #: When each host's former records are dropped.
         self._expiries: dict[PeerName, _Expiry] = {}
+        #: The last records of hosts that have left the mesh, oldest first. They are reported, never served.
+        self._departed: dict[PeerName, list[StoredRecord]] = {}
         self._step_at = 0.0
         self._repeat_at: float | None = None
 
@@ -168,6 +170,18 @@ class RecordReplicator(Gossiper):
         stamp = self._stamps.pop(origin)
         records = [stored.record for stored in self.table.records_of(origin).values()]
         self.restore([FormerRecords(origin, stamp.uid, records)], now)
+
+    def list_former(self) -> list[StoredRecord]:
+        """The records that their hosts have not confirmed since they left or restarted."""
+        departed = (stored for records in self._departed.values() for stored in records)
+        former = (*departed, *(stored for stored in self.table if stored.is_former))
+        return list({(stored.origin, stored.record.id): stored for stored in former}.values())
+
+    def _remember_departed(self, origin: PeerName) -> None:
+        if records := list(self.table.records_of(origin).values()):
+            self._departed[origin] = records
+        while sum(stored.size for kept in self._departed.values() for stored in kept) > MAX_HOST_BYTES:
+            del self._departed[next(iter(self._departed))]
 
     # Methods of Gossiper
 
@@ -301,8 +315,11 @@ class RecordReplicator(Gossiper):
         previous = self._uids
         self._uids = self._topology.map_uids()
         for origin, stamp in list(self._stamps.items()):
+            if origin not in self._uids:
+                self._remember_departed(origin)
             if self._uids.get(origin) != stamp.uid:
                 self._retire(origin, now)
+        self._departed = {origin: r for origin, r in self._departed.items() if origin not in self._uids}
         self._requests = {origin: r for origin, r in self._requests.items() if origin in self._uids}
         for origin, uid in self._uids.items():
             if origin != self._us and previous.get(origin) != uid:
