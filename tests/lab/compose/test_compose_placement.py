@@ -217,13 +217,43 @@ def test_overrides_that_were_written_by_hand(pair: Pair) -> None:
     assert read(near) == "original"
     assert "name: shop" in run(near, f"cat {_OVERRIDE}")  # the other host is still on that network
 
-    run(far, f"cp -r . ../copy && cd ../copy && {_UP}")
+    assert "placed-as-copy.yaml" in refuse(near, f"cp -r . ../copy && cd ../copy && {_UP}")
+    assert "COMPOSE_PROJECT_NAME=placement" in refuse(near, "cd ../copy && weave place web db")
+    separate = run(near, "cd ../copy && weave place --force --no-guard --dry-run web db")
+    assert "Would create network copy." in separate
+
+    assert "in use by project placement" in refuse(far, "cp -r . ../copy && cd ../copy && weave place db")
+    run(far, f"cd ../copy && {_UP}")
     wait_for_copies(far, "db", 2)
     assert diagnose(far)["containers.copy-in-other-project"] == "warning"
     run(far, "cd ../copy && docker compose down")
     run(near, f"{_UP} --scale db=1")
     wait_for_copies(near, "db", 2)
     assert diagnose(near) == {"containers.second-copy": "note"}
+
+    run(near, _UP)
+    wait_for_copies(far, "db", 1)
+    run(far, f"weave place db && {_UP}")
+    assert "placed-as-other.yaml" in refuse(far, "docker compose -p other up -d")
+    assert "Wrote" not in run(far, "weave place db")
+    check_external_network(near, far)
+
+
+def check_external_network(near: LabHost, far: LabHost) -> None:
+    """The project has no network of its own. The second host gets its file with the guard in it."""
+    for host in (near, far):
+        run(host, "docker compose down -t0 && rm *.yaml && echo SHARED=shop >.env")
+    write(far, "compose.yaml", _PROJECT + "networks:\n  default:\n    external: true\n    name: ${SHARED}\n")
+    run(far, f"weave place db && {_UP}")
+    write(near, "compose.yaml", run(far, "cat compose.yaml") + "\n")
+    run(near, f"docker volume rm placement_data && weave place web && {_UP}")
+    assert read(near) == "original"
+    for host, service in ((near, "web"), (far, "db")):
+        assert "shop.needs-override" in refuse(host, _COMMANDS_THAT_MUST_FAIL[0])
+        assert "placed-as-other.yaml" in refuse(host, "docker compose -p other up -d")
+        run(host, f"docker compose -f compose.yaml exec -T {service} true")
+        assert "Wrote" not in run(host, f"weave place {service}")
+    assert "${SHARED}" in run(near, f"cat {_OVERRIDE}")
 
 
 def test_internal_network_on_a_host_with_only_networks(spare_pair: Pair) -> None:
@@ -289,4 +319,7 @@ def test_a_project_with_its_own_settings_keeps_them(pair: Pair) -> None:
     external = "networks:\n  default: {external: true, name: shop}\n"
     write(host, "compose.yaml", _PROJECT.replace("data:/data", "./files:/data") + external)
     assert "its data is in /tmp/placement/files" in host.sh("cd /tmp/placement && weave place web").stderr
-    assert "no network of its own to carry the guard" in run(host, "weave place web db 2>&1")
+
+    write(host, "compose.yaml", "services:\n  web: {image: busybox, network_mode: host}\n")
+    assert "give --no-guard" in refuse(host, "weave place web").lower()
+    run(host, "weave place --no-guard web")

@@ -63,10 +63,15 @@ def place(here: Set[str], *, force: bool, guard: bool | None, dry_run: bool) -> 
         return Placement(project, here, networks, lists, _wants_guard(project) if guard is None else guard)
 
     placement = plan(shared)
+    if placement.has_guard and not project.base["networks"]:
+        raise ProjectError(
+            f"{project.file.name} has no network that could carry the guard",
+            hint="Give --no-guard, and never start the project with 'docker compose -f'.",
+        )
     texts = placement.render()
-    placement.verify(_read_result(project, texts))
+    placement.verify(_read_result(project, placement.render(is_trial=True)))
     output = get_output()
-    for warning in (*risks, *_list_cut_off(placement, shared), *_check_guard(placement)):
+    for warning in (*risks, *_list_cut_off(placement, shared)):
         output.notice(f"WARNING: {escape_line(warning)}.")
     if not dry_run:
         for file in texts:
@@ -178,16 +183,6 @@ def _list_cut_off(placement: Placement, shared: Mapping[str, Definition]) -> Ite
         }:
             if joined.isdisjoint(project.services[other].get("networks", ())):
                 yield f"{name} depends on {other}, but shares no weave network with it"
-
-
-def _check_guard(placement: Placement) -> Iterator[str]:
-    project = placement.project
-    keys = {network.key for network in placement.networks}
-    if placement.has_guard and keys.isdisjoint(project.base["networks"]):
-        yield (
-            f"{project.file.name} has no network of its own to carry the guard, so 'docker compose -f'"
-            " still starts all services here"
-        )
 
 
 def _format_diff(file: ProjectFile, text: str) -> str:

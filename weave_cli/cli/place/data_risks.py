@@ -98,9 +98,10 @@ class DataRisks:
 
     def _check_neighbours(self) -> Iterator[str]:
         """Other projects must neither be left behind on an old network, nor be found on a new one."""
-        for network in (network for network in self._networks if network.is_new):
+        # A directory with a hand-written override may be a copy of the project that uses the network.
+        for network in (each for each in self._networks if each.is_new or self._project.known is None):
             former = network.config["name"]
-            for row in self._rows:
+            for row in self._rows if network.is_new else ():
                 if row not in self._own and former in read_networks(row):
                     yield f"container {read_row_name(row)} would stay behind on network {former}"
             users = {

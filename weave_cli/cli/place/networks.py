@@ -13,7 +13,7 @@ from weave_cli.cli.commands import network_actions, network_hosts
 from weave_cli.cli.framework.location import Needs, runs_remotely
 from weave_cli.cli.framework.remote import run_remotely_as_json
 from weave_cli.cli.place.compose import Config
-from weave_cli.cli.place.project import Project, ProjectError
+from weave_cli.cli.place.project import RECORD, Project, ProjectError
 from weave_cli.engine.docker_network import list_subnets
 from weave_cli.engine.facts import Facts
 from weave_cli.net.network_definition import Definition
@@ -55,13 +55,14 @@ def is_guarded(config: Config) -> bool:
 
 def list_networks(project: Project, shared: Mapping[str, Definition]) -> Iterator[Network]:
     """Yield the project's own networks. One that a hand-written override has shared keeps its name."""
+    is_copy = project.override.document.read(RECORD, "project") not in (None, project.name)
     for key, config in project.config["networks"].items():
         base = project.base["networks"].get(key)
         is_placed = str(project.override.document.read("networks", key, "name")).startswith(PROJECT_VARIABLE)
         if is_placed or is_guarded(config) or not config.get("external"):
             yield Network(key, derive_name(project.name, key), config)
         elif base and (is_guarded(base) or not base.get("external")) and config["name"] in shared:
-            yield Network(key, config["name"], config)
+            yield Network(key, derive_name(project.name, key) if is_copy else config["name"], config)
 
 
 def check_networks(

@@ -8,11 +8,14 @@ from typing import Final, NamedTuple
 
 from weave_cli.cli.place.compose import Config, is_on
 from weave_cli.cli.place.networks import GUARD_PREFIX, PROJECT_VARIABLE, Network, derive_name, is_guarded
-from weave_cli.cli.place.project import RECORD, SERVICE_KEYS, Project, ProjectError, ProjectFile
+from weave_cli.cli.place.project import GUARD_SUFFIX, RECORD, SERVICE_KEYS, Project, ProjectError, ProjectFile
 from weave_cli.cli.place.yaml_edits import Changes
 
 #: A value that the placement replaces is kept under its key with this prefix. Compose ignores such keys.
 _SAVED: Final = "x-weave-"
+_NAME_FILE_TEXT: Final = (
+    "# The override includes this file, so a renamed copy of the project cannot start.\nservices: {}\n"
+)
 
 
 class Placement(NamedTuple):
@@ -23,9 +26,11 @@ class Placement(NamedTuple):
     """By service, the settings for its names."""
     has_guard: bool
 
-    def render(self) -> dict[ProjectFile, str]:
-        """Return the texts that change. The override comes first, because the guard needs it."""
+    def render(self, *, is_trial: bool = False) -> dict[ProjectFile, str]:
+        """Return the texts that change, each after those that it needs. A trial needs no further file."""
         project = self.project
+        checks_name = not is_trial and self._survives_renaming()
+        unguarded = list_unguarded(project, self.networks) if self.has_guard else []
         record = {
             "project": json.dumps(project.name),
             "services": json.dumps(sorted(project.services)),
@@ -33,13 +38,27 @@ class Placement(NamedTuple):
         }
         services = {**project.leftovers, **{name: self._edit_service(name) for name in project.services}}
         networks = {network.key: self._edit_network(network) for network in self.networks}
+        for key, config in project.base["networks"].items():
+            if key not in networks and (key in unguarded or config["name"].endswith(GUARD_SUFFIX)):
+                networks[key] = self._select(key, self._read_external_name(key))
+        include = project.edit_include(checks_name=checks_name)
         edits: dict[ProjectFile, Changes] = {
-            project.override: {"services": services, "networks": networks, RECORD: record}
+            project.override: {"services": services, "networks": networks, **include, RECORD: record}
         }
-        if self.has_guard and (unguarded := list_unguarded(project, self.networks)):
+        if unguarded:
             edits[project.file] = {"networks": {key: self._guard(key) for key in unguarded}}
-        texts = {file: file.document.edit(changes) for file, changes in edits.items()}
+        texts = {project.name_file: _NAME_FILE_TEXT} if checks_name else {}
+        texts |= {file: file.document.edit(changes) for file, changes in edits.items()}
         return {file: text for file, text in texts.items() if text != file.text}
+
+    def _survives_renaming(self) -> bool:
+        """Whether a service needs no network that is named after the project."""
+        named = {each.key for each in self.networks if each.name == derive_name(self.project.name, each.key)}
+        return any(
+            named.isdisjoint(service.get("networks", ()))
+            for service in self.project.services.values()
+            if not service.get("network_mode", "").startswith("service:")
+        )
 
     def _edit_service(self, name: str) -> Changes:
         service = self.project.services[name]
@@ -65,12 +84,22 @@ class Placement(NamedTuple):
 
     def _edit_network(self, network: Network) -> Changes:
         if network.name != derive_name(self.project.name, network.key):
-            has_name = self.project.override.document.read("networks", network.key, "name")
-            return {} if has_name else {"external": "true", "name": json.dumps(network.name)}
+            return self._select(network.key, network.name)
         name = json.dumps(derive_name(PROJECT_VARIABLE, network.key))
         return _make_external(self.project.override, network.key, name, saves=network.is_new)
 
+    def _select(self, key: str, name: str) -> Changes:
+        has_name = self.project.override.document.read("networks", key, "name")
+        return {} if has_name else {"external": "true", "name": json.dumps(name)}
+
+    def _read_external_name(self, key: str) -> str:
+        """Return the name as the project's file has it, which may be with variables."""
+        written = self.project.file.document.read("networks", key, "name")
+        return str(written or self.project.base["networks"][key]["name"]).removesuffix(GUARD_SUFFIX)
+
     def _guard(self, key: str) -> Changes:
+        if all(key != network.key for network in self.networks):
+            return {"external": "true", "name": json.dumps(self._read_external_name(key) + GUARD_SUFFIX)}
         name = f"{GUARD_PREFIX}{self.project.override.name}"
         return _make_external(self.project.file, key, name, saves=True)
 
@@ -112,9 +141,16 @@ class Placement(NamedTuple):
 
 
 def list_unguarded(project: Project, networks: Sequence[Network]) -> list[str]:
-    """Return the keys of the networks that Compose would create if it skipped the override."""
+    """Return the keys that lack the guard. A service without an own network needs it on an external one."""
     base = project.base["networks"]
-    return [network.key for network in networks if network.key in base and not is_guarded(base[network.key])]
+    own = [network.key for network in networks if network.key in base]
+    joined = [service["networks"] for service in project.base["services"].values() if service.get("networks")]
+    others = sorted({min(keys) for keys in joined if keys.keys().isdisjoint(own)})
+    return [
+        key
+        for key in (*own, *others)
+        if not (is_guarded(base[key]) or base[key]["name"].endswith(GUARD_SUFFIX))
+    ]
 
 
 def _make_external(file: ProjectFile, key: str, name: str, *, saves: bool) -> Changes:

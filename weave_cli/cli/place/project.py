@@ -1,7 +1,8 @@
-"""The Compose project in the current directory: finds, reads and writes its two files."""
+"""The Compose project in the current directory: finds, reads and writes its files."""
 
 from __future__ import annotations
 
+import json
 import os
 import re
 from collections.abc import Callable, Mapping
@@ -22,6 +23,11 @@ from weave_cli.cli.place.yaml_edits import Changes, Document
 RECORD: Final = "x-weave-place"
 #: What the placement sets in a service, apart from `deploy.replicas`.
 SERVICE_KEYS: Final = frozenset({"dns", "dns_search", "dns_opt", "external_links", "scale"})
+#: The override includes this empty file, so that Compose rejects the project under any other name.
+NAME_FILE: Final = "placed-as-{}.yaml"
+NAME_INCLUDE: Final = NAME_FILE.format("${COMPOSE_PROJECT_NAME}")
+#: The guard of an external network follows its name, which a host without an override must still find.
+GUARD_SUFFIX: Final = ".needs-override"
 
 #: In Compose's order of preference.
 _FILES: Final = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
@@ -90,10 +96,22 @@ class Project:
         self.known: list[str] | None = self.override.document.read(RECORD, "services")
         #: The entries of services that an update has removed. Compose rejects them, as they have no image.
         self.leftovers: Changes = {name: None for name in self.known or () if self._is_leftover(name)}
-        override = self.override.document.edit({"services": self.leftovers}) if self.leftovers else None
+        removals = {"services": self.leftovers, **self.edit_include(checks_name=False)}
+        override = self.override.document.edit(removals) if self.leftovers or "include" in removals else None
         self.config = read_config(self.file.text, override) if override else read_config()
+        for network in self.config["networks"].values():
+            network["name"] = network["name"].removesuffix(GUARD_SUFFIX)
         self.name: str = self.config["name"]
+        self.name_file = ProjectFile(NAME_FILE.format(self.name))
         self.services: Mapping[str, Config] = self.config["services"]
+
+    def edit_include(self, *, checks_name: bool) -> Changes:
+        """Return the change that adds the name's file to the override, or removes it."""
+        entries = self.override.document.read("include") or []
+        if checks_name == (NAME_INCLUDE in entries):
+            return {}
+        entries = [entry for entry in entries if entry != NAME_INCLUDE] + [NAME_INCLUDE] * checks_name
+        return {"include": json.dumps(entries) if entries else None}
 
     def _is_leftover(self, name: str) -> bool:
         entry = self.override.document.read("services", name) or {}

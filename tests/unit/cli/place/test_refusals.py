@@ -202,7 +202,10 @@ def test_compose_file_is_refused(directory):
 
 
 def test_both_files_are_restored_if_the_last_check_fails(directory, mocker):
-    mocker.patch("weave_cli.cli.place.project.read_config", return_value={"name": "shop", "services": {}})
+    mocker.patch(
+        "weave_cli.cli.place.project.read_config",
+        return_value={"name": "shop", "services": {}, "networks": {}},
+    )
     (directory / ".env").write_text("# COMPOSE_FILE=compose.yaml\n")
     project = Project()
     with pytest.raises(UsageError):
