@@ -173,6 +173,9 @@ def test_answers_do_not_depend_on_the_host(
     two.run(f"docker rm -f {' '.join(target.client for target in others)}")
     two.run("weave relaunch --only-networks app", timeout=180)
     _check_limited(*askers, _read_target(one, "app"))
+    two.run(
+        "docker run --rm --net=app $(weave dns-args) busybox ping -4 -c1 -w20 db.app"
+    )  # by its search domain
 
     page = _PAGE.read_text()
     assert all(f"| {row}" in page for row in (_MAIL, _AUTOMATIC, _LIMITED))
