@@ -217,7 +217,7 @@ class ApiRouter:
         )
         reachability: Any = SimpleNamespace(silent=frozenset(), revoked=frozenset(), list_owners=tuple)
         self.discovery = DiscoverySubsystem(
-            context, reachability, lambda name: DiscoveryServer(name, path.parent / "d")
+            context, reachability, lambda *arguments: DiscoveryServer(*arguments, path.parent / "d")
         )
         self.node.open_channel("discovery", self.discovery)
         self.exposed: tuple[Exposure, ...] = ()

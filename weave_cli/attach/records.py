@@ -161,7 +161,9 @@ def make_record(container: RunningContainer, scopes: Mapping[str, NameScope]) ->
     return _shrink(record)
 
 
-def make_details(container: RunningContainer) -> ContainerDetails | None:
+def make_details(
+    container: RunningContainer, used_labels: tuple[str, ...] | None = None
+) -> ContainerDetails | None:
     """Build a container's details for discovery; None if they are too large. The router selects labels."""
     ports = sorted(filter(is_port, container.exposed_ports), key=lambda port: int(port.partition("/")[0]))
     details = ContainerDetails(
@@ -173,6 +175,7 @@ def make_details(container: RunningContainer) -> ContainerDetails | None:
         labels=container.labels,
         network_of=read_network_owner(container),
         is_hook=container.is_compose_hook,
+        used_labels=used_labels,
     )
     return details if len(json.dumps(format_details(details))) <= MAX_DETAILS_BYTES else None
 

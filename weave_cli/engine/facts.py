@@ -11,7 +11,14 @@ from typing import Any, Final, NamedTuple
 
 from weave_cli.base.error_codes import Code, ExitStatus
 from weave_cli.base.errors import DockerError
-from weave_cli.base.names import COMPONENT_LABEL, CONTENT_LABEL, LABEL, WAIT_MOUNTS, WAIT_PROGRAM
+from weave_cli.base.names import (
+    COMPONENT_LABEL,
+    CONTENT_LABEL,
+    DISCOVERY_DIRECTORY,
+    LABEL,
+    WAIT_MOUNTS,
+    WAIT_PROGRAM,
+)
 
 SHORT_ID_LENGTH: Final = 12
 CONTAINER_ID: Final = re.compile(r"[0-9a-f]{64}")
@@ -125,6 +132,7 @@ class RunningContainer:
     created: str = ""
     """The time of its creation, as in RFC 3339."""
     exposed_ports: tuple[str, ...] = ()
+    reads_discovery: bool = False
     labels: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
 
     @property
@@ -224,6 +232,7 @@ def read_running(details: Facts | None) -> RunningContainer | None:
         image=config.get("Image") or "",
         created=details.get("Created") or "",
         exposed_ports=_read_exposed_ports(details),
+        reads_discovery=mounts_from(details, DISCOVERY_DIRECTORY),
         labels=labels,
     )
 

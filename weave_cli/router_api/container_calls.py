@@ -85,6 +85,7 @@ def _read_discovery(response: Response) -> list[DiscoveryStatus] | None:
         "stoppedHosts": [],
         "conflicts": [],
         "withheldLabels": [],
+        "usedLabels": [],
         "olderHosts": [],
     }
     networks = [defaults | row for row in responses.read_json(response)]

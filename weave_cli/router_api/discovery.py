@@ -45,6 +45,8 @@ class ContainerDetails:
     """It runs a Compose hook, and is not listed: it may have its service's labels, but takes no requests."""
     withheld: tuple[str, ...] | None = field(default=None, repr=False)
     """In a listing, the names of the labels that were left out. None if the router does not tell."""
+    used_labels: tuple[str, ...] | None = field(default=None, repr=False)
+    """For a reader of the socket, the labels that its Traefik settings name. It stays on its host."""
 
 
 class TraefikDefinition(TypedDict):
@@ -78,6 +80,7 @@ class DiscoveryStatus(TypedDict):
     stoppedHosts: list[str]
     conflicts: list[LabelConflict]
     withheldLabels: list[str]
+    usedLabels: list[str]
     olderHosts: list[str]
 
 
@@ -90,6 +93,7 @@ def format_details(details: ContainerDetails) -> dict[str, Any]:
         **({"NetworkOf": details.network_of} if details.network_of else {}),
         **({"Hook": True} if details.is_hook else {}),
         **({} if details.withheld is None else {"Withheld": list(details.withheld)}),
+        **({} if details.used_labels is None else {"UsedLabels": list(details.used_labels)}),
     }
 
 
@@ -105,6 +109,7 @@ def parse_details(data: object) -> ContainerDetails:
             network_of=row.get("NetworkOf", "").text(),
             is_hook=row.get("Hook", False).boolean(),
             withheld=row["Withheld"].texts() if "Withheld" in row.fields() else None,
+            used_labels=row["UsedLabels"].texts() if "UsedLabels" in row.fields() else None,
         )
         if all(map(is_port, details.ports)):
             return details

@@ -38,6 +38,14 @@ _ARGUMENTS: Final = (
     "--providers.docker.constraints="
     + " && ".join(f"!Label(`{name}`,`{value}`)" for name, value in _EXCLUDED.items()),
 )
+_FILE: Final = f"""\
+log: {{level: DEBUG}}
+global: {{checkNewVersion: false}}
+providers:
+  docker:
+    endpoint: unix:///discovery/docker.sock
+    constraints: "!Label(`zone`,`{services.LONG_VALUE}`)"
+"""
 
 
 def test_traefik_gets_the_same_routes_from_both_sockets(joined_pair: tuple[LabHost, LabHost]) -> None:
@@ -56,7 +64,7 @@ def test_traefik_gets_the_same_routes_from_both_sockets(joined_pair: tuple[LabHo
 
     with discovering(server, "shop", "--real-names"):
         start_traefik(home, "traefik", "/run", "-p 8001:8080", *_ARGUMENTS)
-        start_traefik(server, "traefik", directory("shop"), "-p 8001:8080", *_ARGUMENTS)
+        start_traefik(server, "traefik", directory("shop"), "--net shop -p 8001:8080", *_ARGUMENTS)
         routes = wait_for_equal_routes(server, home, routers)
         assert routes["routers"]["named-five@docker"]["rule"] == "Host(`photos.test`)"
         assert routes["tcpRouters"].keys() == routes["udpRouters"].keys() == {"game@docker"}
@@ -66,6 +74,7 @@ def test_traefik_gets_the_same_routes_from_both_sockets(joined_pair: tuple[LabHo
         check_pause(server, home, routers)
         check_withheld_label(server, home, routers)
         check_doctor_agrees_with_traefik(server, home, routers)
+        check_configuration_file(server, home)
     server.run("docker rm -f traefik && docker rmi busybox:1.37")
     home.run("docker rm -f traefik $(docker ps -aqf label=traefik.enable)", timeout=180)
     home.run(f"docker rmi busybox:1.37 {services.IMAGE}")
@@ -126,11 +135,43 @@ def check_pause(server: LabHost, home: LabHost, routers: set[str]) -> None:
 def check_withheld_label(server: LabHost, home: LabHost, routers: set[str]) -> None:
     deploy(home, "office", {"wiki": services.make_service(f"audience={services.LONG_VALUE}", expose=[80])})
     until(lambda: "office-wiki-1" in list_containers(server, "shop"), 60, "the container is listed")
-    problem = "container traefik uses labels that discovery withholds: audience"
+    problem = "Traefik uses labels that discovery withholds: audience"
     assert problem in server.sh(_STATUS).stdout
+    wait_for_equal_routes(server, home, routers)
     server.run(decided(find_fix(server, problem)))
     wait_for_equal_routes(server, home, routers)
     assert problem not in server.sh(_STATUS).stdout
+
+
+def check_configuration_file(server: LabHost, home: LabHost) -> None:
+    """Traefik logs each configuration that it gets, so this also sees a route that exists for a moment."""
+
+    def wait_for_log(text: str) -> str:
+        def read() -> str:
+            lines = server.run("docker logs traefik 2>&1").splitlines()
+            log = "\n".join(line for line in lines if "Configuration received" in line)
+            return log if text in log else ""
+
+        return until(read, 60, f"Traefik has {text}")
+
+    lan = services.make_service(f"zone={services.LONG_VALUE}", expose=[80])
+    dashboard = services.make_service(f"description={services.LONG_VALUE}", expose=[80])
+    udp = services.make_service("udp.routers.unnamed.service=unnamed-file", expose=[80])
+    deploy(home, "file", {"private": lan, "public": dashboard, "unnamed": udp})
+    expected = {f"file-{name}-1" for name in ("private", "public", "unnamed")}
+    until(lambda: expected <= set(list_containers(server, "shop")), 60, "the containers are listed")
+    server.run("docker rm -f traefik && mkdir -p /tmp/traefik && ln -sf real.yml /tmp/traefik/traefik.yml")
+    server.outside("/tmp/traefik/real.yml").write_text(_FILE)
+    start_traefik(server, "traefik", directory("shop"), "--net shop -v /tmp/traefik:/etc/traefik:ro")
+    log = wait_for_log("public-file")
+    assert "private-file" not in log
+    assert "needs-entrypoints-label" in log
+    assert "Traefik uses labels that discovery withholds: zone" in server.sh(_STATUS).stdout
+    assert '"zone"' not in server.run(list_command("shop"))
+
+    server.run("sed -i 's/constraints:/# &/' /tmp/traefik/real.yml && docker restart traefik")
+    wait_for_log("private-file")
+    server.run("rm -r /tmp/traefik")
 
 
 def check_doctor_agrees_with_traefik(server: LabHost, home: LabHost, routers: set[str]) -> None:

@@ -10,6 +10,7 @@ from typing import Final
 from tests.lab.checks import until
 from tests.lab.compose import shop_images
 from tests.lab.compose.shop import DOCS
+from tests.lab.discovery.discovery_client import list_containers
 from tests.lab.discovery.traefik import start_site
 from tests.lab.examples.https_project import PROJECT, in_project, replace_in_file
 from tests.lab.examples.internet import Internet
@@ -67,9 +68,19 @@ def check_tcp_and_udp(internet: Internet, server: LabHost, home: LabHost) -> Non
     shop_images.load(home, "alpine/socat")
     script = f"socat TCP-LISTEN:{_GAME_PORT},fork PIPE & socat UDP-RECVFROM:{_GAME_PORT},fork PIPE"
     service = {"image": "alpine/socat", "init": True, "entrypoint": ["sh", "-c", script]}
-    home.outside(f"{PROJECT}/game.yaml").write_text(json.dumps({"services": {"game": service}}))
+    # Of two routers on a UDP entry point, Traefik takes the one whose name sorts last.
+    lan_labels = {
+        "traefik.enable": "true",
+        "traefik.udp.routers.vpn.service": "vpn",
+        "traefik.udp.services.vpn.loadbalancer.server.port": str(_GAME_PORT),
+    }
+    private = ["socat", f"UDP-RECVFROM:{_GAME_PORT},fork", "SYSTEM:echo private"]
+    lan = service | {"entrypoint": private, "labels": lan_labels, "networks": ["edge"]}
+    home.outside(f"{PROJECT}/game.yaml").write_text(json.dumps({"services": {"game": service, "lan": lan}}))
     home.outside(f"{PROJECT}/labels.yaml").write_text(_find_block("traefik.tcp.routers"))
     compose = "docker compose -f compose.yaml -f compose.override.yaml -f game.yaml -f labels.yaml"
+    in_project(home, f"{compose} up -d lan")
+    until(lambda: "photos-lan-1" in list_containers(server, "edge"), 60, "the LAN's service is listed")
     in_project(home, f"{compose} up -d game")
 
     def read_echo(kind: socket.SocketKind) -> bytes:
@@ -94,7 +105,7 @@ def check_tcp_and_udp(internet: Internet, server: LabHost, home: LabHost) -> Non
         60,
         "the PROXY header has the client's address",
     )
-    home.run("docker rm -f photos-game-1")
+    home.run("docker rm -f photos-game-1 photos-lan-1")
 
 
 def check_nginx_and_full_name(internet: Internet, server: LabHost, home: LabHost) -> None:

@@ -2,20 +2,28 @@
 
 from __future__ import annotations
 
+import asyncio
+import logging
 from collections.abc import Callable, Collection
 from typing import Final
 
 from weave_cli.attach.records import NameScope, list_connected, list_name_scopes, make_details, make_record
 from weave_cli.attach.registrar.last_known import add_inspection, add_record
 from weave_cli.attach.registrar.stop_signals import StopSignals
+from weave_cli.attach.traefik_settings import read_used_labels
 from weave_cli.base.clock import read_steady
+from weave_cli.base.errors import DockerError
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.events import Event
 from weave_cli.engine.facts import RunningContainer
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.container_records import ContainerRecord, Health
 
+log = logging.getLogger(__name__)
+
 _HEALTH_POLL_S: Final = 2.0
+#: Other containers' records wait meanwhile.
+_SETTINGS_TIMEOUT_S: Final = 10.0
 
 
 class RecordPublisher:
@@ -43,12 +51,15 @@ class RecordPublisher:
         self._published: set[str] = set()
         self._inspected: dict[str, RunningContainer] = {}
         self._next_poll_at: dict[str, float] = {}
+        #: For the readers of discovery's socket, with their PID: Traefik loads its settings at its start.
+        self._used_labels: dict[str, tuple[int, tuple[str, ...] | None]] = {}
 
     def on_event(self, event: Event) -> None:
         self._stop_signals.on_event(event, read_steady())
         if event.action in ("die", "destroy"):
             self._inspected.pop(event.container_id, None)
             self._next_poll_at.pop(event.container_id, None)
+            self._used_labels.pop(event.container_id, None)
 
     def remember(self, container: RunningContainer) -> None:
         """Keep an inspection for `report_signal`. `weave attach` may give the container a record later."""
@@ -86,11 +97,23 @@ class RecordPublisher:
                 self._refresh_later(container.id, left_s)  # it may survive the signal
             if container.is_health_presumed:
                 self._poll_health(container.id)
+            details = make_details(container, await self._read_used_labels(container))
             self._published.add(container.id)
-            await self._router.put_container(record, make_details(container))
+            await self._router.put_container(record, details)
         elif container.id in self._published:
             await self.remove(container.id)
         return record
+
+    async def _read_used_labels(self, container: RunningContainer) -> tuple[str, ...] | None:
+        pid, labels = self._used_labels.get(container.id, (0, None))
+        if container.reads_discovery and pid != container.pid:
+            try:
+                async with asyncio.timeout(_SETTINGS_TIMEOUT_S):
+                    labels = await self._docker.call(read_used_labels, container.id)
+            except (DockerError, TimeoutError) as error:
+                log.warning("constraints of container %s are unknown: %r", container.name, error)
+            self._used_labels[container.id] = container.pid, labels
+        return labels
 
     def _poll_health(self, container_id: str) -> None:
         """Schedule an inspection: Docker sends no event if a check fails while it already says unhealthy."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import logging
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from weave_cli.base.names import HOST_LINK_PREFIX, MESH_NETWORK, PeerName, format_peer_name, host_link
@@ -53,12 +53,10 @@ class Publisher:
     def __init__(self, interfaces: Iterable[str], is_present: Callable[[str], bool], now: float) -> None:
         """Start without containers. `interfaces` are the host's; `is_present` checks if one still exists."""
         self._is_present = is_present
-        self._unrecorded = {
-            name for name in interfaces if name.startswith((_PLUGIN_PREFIX, HOST_LINK_PREFIX))
-        }
         self._progress_at = now
         self._has_plugin = False
         self._containers: dict[str, tuple[ContainerRecord, ContainerDetails | None]] = {}
+        self._unrecorded = self.list_unrecorded(interfaces)
         #: Their records keep the health from before the stop signal.
         self._stopping: set[str] = set()
         self._is_closing = False
@@ -85,6 +83,21 @@ class Publisher:
     def list_sidecars(self) -> list[ContainerRecord]:
         return [record for record, details in self._containers.values() if details and details.network_of]
 
+    def list_used_labels(self, network_id: str) -> set[str]:
+        """The labels that the Traefiks on this host and network use. A sidecar may be on any network."""
+        return {
+            label
+            for record, details in self._containers.values()
+            if details and details.used_labels
+            if details.network_of or any(endpoint.network_id == network_id for endpoint in record.endpoints)
+            for label in details.used_labels
+        }
+
+    def list_unrecorded(self, interfaces: Iterable[str]) -> set[str]:
+        """Those of the interfaces that belong to a container without a record."""
+        recorded = {each.interface for record, _ in self._containers.values() for each in record.endpoints}
+        return {name for name in interfaces if name.startswith((_PLUGIN_PREFIX, HOST_LINK_PREFIX))} - recorded
+
     def close(self) -> None:
         """Leave stopping containers out from now on, because this router cannot report their exit."""
         self._is_closing = True
@@ -99,6 +112,8 @@ class Publisher:
             record = record._replace(health=before.health if before else Health.NONE)
         elif record.health is Health.PAUSED and before and before.health in _NOT_READY:
             record = record._replace(health=before.health)  # subscribers assume that a paused one was serving
+        if details and known and details.used_labels is None:  # `weave attach` does not read them
+            details = replace(details, used_labels=known.used_labels)
         self._containers[record.id] = record, details or known
         self._listings.clear()
         for endpoint in record.endpoints:

@@ -38,7 +38,8 @@ def select_shared(details: ContainerDetails, prefixes: Sequence[str]) -> Contain
     """Keep the chosen labels and the short ones, and name the others."""
     labels = {name: value for name, value in details.labels.items() if _is_short(name.lower(), value)}
     labels |= select_chosen(details, prefixes).labels
-    return replace(details, labels=labels, withheld=tuple(sorted(details.labels.keys() - labels.keys())))
+    withheld = tuple(sorted(details.labels.keys() - labels.keys()))
+    return replace(details, labels=labels, withheld=withheld, used_labels=None)
 
 
 def _is_short(name: str, value: str) -> bool:

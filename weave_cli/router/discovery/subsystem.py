@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import socket
-from collections.abc import Callable, Mapping, Set
+from collections.abc import Awaitable, Callable, Mapping, Set
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 
@@ -26,6 +26,7 @@ from weave_cli.router.context import RouterContext, Subsystem
 from weave_cli.router.discovery.catalog import Container, merge_listings, qualify_name
 from weave_cli.router.discovery.messages import CHANNEL, Listing, Message, Subscribe, Topic, decode_message
 from weave_cli.router.discovery.publisher import MAX_NETWORKS, Publisher
+from weave_cli.router.discovery.safeguards import restrict
 from weave_cli.router.discovery.storage import Storage
 from weave_cli.router.discovery.subscription import Subscription
 from weave_cli.router.discovery.traefik_labels import find_conflicts
@@ -45,6 +46,8 @@ _DEBOUNCE_S: Final = 0.02
 _NOTICE_S: Final = 1.0
 #: How long a stopping router waits for those containers. Docker and systemd kill it after 10 s.
 _LINGER_S: Final = 6.0
+#: How long a Traefik that connects waits for the records of starting containers.
+_RECORD_TIMEOUT_S: Final = 15.0
 
 
 class Server(Protocol):
@@ -62,8 +65,8 @@ class _Network:
     settings: NetworkSettings
     subscription: Subscription
     server: Server
-    served: tuple[Mapping[PeerName, Listing], ...] | None = None
-    """The current and the held listings from which `containers` was built."""
+    served: tuple[Mapping[PeerName, Listing], Mapping[PeerName, Listing], Set[str]] | None = None
+    """The current listings, the held ones and the used labels from which `containers` was built."""
     containers: Mapping[str, Container] = field(default_factory=dict)
     nicknames: dict[PeerName, str] = field(default_factory=dict)
     """The nicknames of the hosts that sent a listing. The mesh forgets that of a stopped router."""
@@ -73,7 +76,10 @@ class DiscoverySubsystem(Subsystem, Gossiper):
     """Publishes this host's containers, and serves the networks for which discovery is enabled here."""
 
     def __init__(
-        self, context: RouterContext, monitor: ReachabilityMonitor, make_server: Callable[[str], Server]
+        self,
+        context: RouterContext,
+        monitor: ReachabilityMonitor,
+        make_server: Callable[[str, Callable[[], Awaitable[None]]], Server],
     ) -> None:
         self._context = context
         self._monitor = monitor
@@ -94,7 +100,9 @@ class DiscoverySubsystem(Subsystem, Gossiper):
         for name, (settings, hosts) in self._storage.load().items():
             # After a boot, no client has routes that a partial list would remove.
             subscription = self._subscribe(settings, *(() if self._has_booted else hosts))
-            self._networks[name] = _Network(settings, subscription, self._make_server(name))
+            self._networks[name] = _Network(
+                settings, subscription, self._make_server(name, self._wait_for_records)
+            )
         for network in self._networks.values():
             try:
                 await network.server.start()
@@ -123,6 +131,16 @@ class DiscoverySubsystem(Subsystem, Gossiper):
             await asyncio.sleep(_NOTICE_S)
             while self._publisher.has_stopping and read_steady() < deadline:  # noqa: ASYNC110
                 await asyncio.sleep(_DEBOUNCE_S)
+
+    async def _wait_for_records(self) -> None:
+        """A Traefik that has just started must get no list before its own record has named its labels."""
+        deadline = read_steady() + _RECORD_TIMEOUT_S
+        pending = self._publisher.list_unrecorded(name for _, name in socket.if_nameindex())
+        while pending and read_steady() < deadline:
+            await asyncio.sleep(_DEBOUNCE_S)
+            pending = self._publisher.list_unrecorded(filter(is_link_present, pending))
+        for network in self._networks.values():
+            self._serve(network)
 
     def set_silent(self, silent: frozenset[PeerName]) -> None:
         self._wake.set()
@@ -208,13 +226,14 @@ class DiscoverySubsystem(Subsystem, Gossiper):
             "withheldLabels": sorted(
                 {label for entry in containers for label in entry.details.withheld or ()}
             ),
+            "usedLabels": sorted(self._publisher.list_used_labels(subscription.topic.network_id)),
             "olderHosts": sorted({entry.host for entry in containers if entry.details.withheld is None}),
         }
 
     async def _add_network(self, name: str, settings: NetworkSettings) -> _Network:
         if len(self._networks) >= MAX_NETWORKS:
             raise UsageError(f"discovery is limited to {MAX_NETWORKS} networks per host")
-        server = self._make_server(name)
+        server = self._make_server(name, self._wait_for_records)
         try:
             await server.start()
             self._save_settings(name, settings)
@@ -299,13 +318,16 @@ class DiscoverySubsystem(Subsystem, Gossiper):
         nicknames = {
             peer: self._find_nickname(peer, network) for peer in {*listings, *held, *subscription.stopped}
         }
-        if subscription.is_ready and ((listings, held) != network.served or nicknames != network.nicknames):
-            network.served = dict(listings), dict(held)
-            network.containers = merge_listings(
+        used = self._publisher.list_used_labels(subscription.topic.network_id)
+        has_changed = (listings, held, used) != network.served or nicknames != network.nicknames
+        if subscription.is_ready and has_changed:
+            network.served = dict(listings), dict(held), used
+            merged = merge_listings(
                 [(nicknames[peer], listings[peer]) for peer in sorted(listings)],
                 [(nicknames[peer], held[peer]) for peer in sorted(held)],
                 has_real_names=network.settings.has_real_names,
             )
+            network.containers = {key: restrict(container, used) for key, container in merged.items()}
             network.server.update(network.containers)
         network.nicknames = nicknames
 

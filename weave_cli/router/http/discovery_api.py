@@ -6,7 +6,7 @@ import asyncio
 import json
 import time
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from typing import Final
 
@@ -50,8 +50,10 @@ _MAX_DRAIN_S: Final = 3.0
 class DiscoveryApi:
     """The routes, and the containers that they serve."""
 
-    def __init__(self, network: str) -> None:
+    def __init__(self, network: str, before_traefik: Callable[[], Awaitable[None]]) -> None:
+        """A Traefik that connects waits for `before_traefik`."""
         self._network = network
+        self._before_traefik = before_traefik
         self._containers: Mapping[str, Container] = {}
         self._ready = asyncio.Event()
         self._listed = asyncio.Event()
@@ -128,7 +130,9 @@ class DiscoveryApi:
     async def _ping(self, _request: web.Request) -> web.Response:
         return web.Response(text="OK", headers={"Api-Version": _API_VERSION, "Ostype": "linux"})
 
-    async def _version(self, _request: web.Request) -> web.Response:
+    async def _version(self, request: web.Request) -> web.Response:
+        if _is_traefik(request):  # it asks once, before its first list
+            await self._before_traefik()
         return _respond(
             {
                 "Platform": {"Name": "weave discovery"},
@@ -202,7 +206,7 @@ class DiscoveryApi:
         response = web.StreamResponse(headers={"Content-Type": "application/json"})
         # Traefik ignores what an event says, and inspects all containers for each. So it gets one event per
         # refresh. Other clients may track single containers, and get all events.
-        is_traefik = request.headers.get("User-Agent", "").startswith("Traefik")
+        is_traefik = _is_traefik(request)
         self._streams.add(queue)
         try:
             with suppress(ConnectionError):
@@ -218,6 +222,10 @@ class DiscoveryApi:
         finally:
             self._streams.discard(queue)
         return response
+
+
+def _is_traefik(request: web.Request) -> bool:
+    return request.headers.get("User-Agent", "").startswith("Traefik")
 
 
 def _discard_events(queue: asyncio.Queue[Document | None]) -> None:

@@ -35,6 +35,7 @@ class DiscoveryRoutes:
         if not self._policy.is_root(request.transport):  # other users may read no part of a label
             for status in networks:
                 status["withheldLabels"] = []
+                status["usedLabels"] = []
                 for conflict in status["conflicts"]:
                     conflict["definitions"] = []
         return json_response(networks)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -40,10 +40,12 @@ def _find_root() -> Path:
 class DiscoveryServer:
     """Serves a DiscoveryApi, and recreates its socket if the file is removed."""
 
-    def __init__(self, network: str, root: Path | None = None) -> None:
+    def __init__(
+        self, network: str, before_traefik: Callable[[], Awaitable[None]], root: Path | None = None
+    ) -> None:
         self._path = (root or _find_root()) / network / DISCOVERY_SOCKET
         self._handover_key = f"discovery/{network}"
-        self._api = DiscoveryApi(network)
+        self._api = DiscoveryApi(network, before_traefik)
         self._runner = web.AppRunner(
             self._api.make_application(),
             access_log=None,

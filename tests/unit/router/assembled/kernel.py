@@ -356,7 +356,9 @@ def install_kernel(monkeypatch):
         f"{module}.{name}": _forward(name) for module in _CALLS for name in _CALLS[module].split()
     }
     replacements |= {
-        "assembly.DiscoveryServer": lambda name: DiscoveryServer(name, current_kernel.get().directory / "d"),
+        "assembly.DiscoveryServer": lambda *arguments: DiscoveryServer(
+            *arguments, current_kernel.get().directory / "d"
+        ),
         "assembly.RESTART_MARKER": _Sentinel(),
         "datapath.announcer.AddressProbe": _AddressProbe,
         "datapath.announcer.UplinkAnnouncer": _UplinkAnnouncer,

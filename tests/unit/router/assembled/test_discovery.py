@@ -60,6 +60,7 @@ async def test_status_names_omitted_and_conflicting_containers(mesh):
         "realNames": False,
         "stoppedHosts": [],
         "withheldLabels": [],
+        "usedLabels": [],
         "olderHosts": [],
         "conflicts": [
             {

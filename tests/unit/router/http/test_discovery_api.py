@@ -6,6 +6,7 @@ import asyncio
 import json
 import tempfile
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import aiohttp
 import pytest
@@ -33,7 +34,7 @@ def make_containers(**healths):
 
 def with_server(scenario):
     async def run(root):
-        server = DiscoveryServer("shop", root)
+        server = DiscoveryServer("shop", AsyncMock(), root)
         await server.start()
         connector = aiohttp.UnixConnector(f"{root}/shop/docker.sock")
         try:
@@ -142,7 +143,7 @@ def test_traefik_gets_one_event_for_a_burst(agent, count):
 async def test_request_waits_for_the_next_router(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(socket_handover, "_PATH", "handover.sock")
-    old, new = (DiscoveryServer("shop", Path("root")) for _ in range(2))
+    old, new = (DiscoveryServer("shop", AsyncMock(), Path("root")) for _ in range(2))
     await old.start()
     with socket_handover.serve_handover():
         await old.stop()

@@ -2,39 +2,34 @@
 
 from __future__ import annotations
 
-import re
 import shlex
-from collections.abc import Iterator, Sequence
-from typing import Final
+from collections.abc import Iterator, Sequence, Set
 
+from weave_cli.attach.traefik_settings import list_used_labels
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.fixes import decide
 from weave_cli.cli.doctor.findings import Finding, warning
 from weave_cli.engine.client import Docker
-from weave_cli.engine.facts import Facts, mounts_from
+from weave_cli.engine.facts import mounts_from
 from weave_cli.engine.lookup import inspect_rows, list_container_rows
 from weave_cli.router_api.discovery import COMPOSE_LABELS, HOST_LABEL, DiscoveryStatus
-
-#: A label's name in a constraint, or in the template of the default rule.
-_REFERENCE: Final = re.compile(r'(?:\bLabel(?:Regex)?\(\s*\\?[`"]|\.Labels\s+\\?[`"]|\.Labels\.)([\w./-]+)')
 
 
 def check_withheld_labels(client: Docker, networks: Sequence[DiscoveryStatus]) -> Iterator[Finding]:
     rows = list_container_rows(client) if networks else []
     for status in networks:
         readers = [row for row in rows if mounts_from(row, status["directory"])]
-        for details in inspect_rows(client, readers).details:
-            yield from find_withheld_labels(details, status)
+        # The router knows only the readers on the network.
+        others = map(list_used_labels, inspect_rows(client, readers).details)
+        yield from find_withheld_labels(set(status["usedLabels"]).union(*others), status)
 
 
-def find_withheld_labels(details: Facts, status: DiscoveryStatus) -> Iterator[Finding]:
-    """Check a container that mounts the network's socket."""
-    settings = " ".join([*(details.get("Args") or ()), *(details["Config"].get("Env") or ())])
+def find_withheld_labels(used: Set[str], status: DiscoveryStatus) -> Iterator[Finding]:
     prefixes = status["labelPrefixes"]
     starts = tuple(prefix.lower() for prefix in prefixes)
     names = sorted(
         name
-        for name in set(_REFERENCE.findall(settings)) - {*COMPOSE_LABELS, HOST_LABEL}
+        for name in used - {*COMPOSE_LABELS, HOST_LABEL}
         if not name.lower().startswith(starts) and (status["olderHosts"] or name in status["withheldLabels"])
     )
     if names:
@@ -42,9 +37,11 @@ def find_withheld_labels(details: Facts, status: DiscoveryStatus) -> Iterator[Fi
         older = ", ".join(status["olderHosts"])
         yield warning(
             "discovery.withheld",
-            f"container {escape_line(details['Name'][1:])} uses labels that discovery withholds:"
-            f" {', '.join(names)}" + (f" (weave on {older} shares only chosen labels)" if older else ""),
-            why="a rule that excludes containers by such a label lets them through",
+            f"Traefik uses labels that discovery withholds: {escape_line(', '.join(names))}"
+            + (f" (weave on {older} shares only chosen labels)" if older else ""),
+            why="a rule that excludes containers by such a label lets them through"
+            if older or not set(names) <= set(status["usedLabels"])
+            else "the containers that have such a label get no routes",
             fix=decide(
                 "Every container that mounts the socket can then read the labels that start with these names",
                 shlex.join(["weave", "discovery", "enable", *options, status["network"]]),

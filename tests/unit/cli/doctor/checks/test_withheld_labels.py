@@ -3,6 +3,7 @@
 import pytest
 
 from tests.advice import decided
+from weave_cli.attach.traefik_settings import list_used_labels
 from weave_cli.cli.doctor.checks.withheld_labels import find_withheld_labels
 
 
@@ -12,9 +13,10 @@ def check(*, args=(), env=(), older=()):
         "network": "edge",
         "labelPrefixes": ["traefik."],
         "withheldLabels": ["zone"],
+        "usedLabels": [],
         "olderHosts": older,
     }
-    return list(find_withheld_labels(details, status))
+    return list(find_withheld_labels(list_used_labels(details), status))
 
 
 @pytest.mark.parametrize(
@@ -28,7 +30,7 @@ def check(*, args=(), env=(), older=()):
 )
 def test_label_is_found_in_arguments_and_environment(text):
     for (finding,) in (check(args=[f"--option={text}"]), check(env=[f"OPTION={text}"])):
-        assert finding.message == "container proxy uses labels that discovery withholds: zone"
+        assert finding.message == "Traefik uses labels that discovery withholds: zone"
         assert (
             decided(finding.fix) == "weave discovery enable --label-prefix=traefik. --label-prefix=zone edge"
         )

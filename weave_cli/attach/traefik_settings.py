@@ -1,0 +1,56 @@
+"""Finds the labels that a Traefik's settings use. Its requests do not show its constraints."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from http import HTTPStatus
+from typing import Final
+
+from weave_cli.deploy.container_copies import unpack_file
+from weave_cli.engine.client import Docker, docker_errors, ignoring_error
+from weave_cli.engine.facts import Facts
+
+#: A label's name in a constraint, or in the template of the default rule.
+_REFERENCE: Final = re.compile(r'(?:\bLabel(?:Regex)?\(\s*\\?[`"]|\.Labels\s+\\?[`"]|\.Labels\.)([\w./-]+)')
+_COMMENT: Final = re.compile(r"^[ \t]*#.*", re.MULTILINE)
+_FILE_OPTION: Final = re.compile(r"--configfile[= ](\S+)", re.IGNORECASE)
+_MAX_FILE_BYTES: Final = 1 << 20
+#: Go's `fs.ModeDir`. Docker mounts a directory in place of a missing file.
+_DIRECTORY_MODE: Final = 1 << 31
+
+
+def list_used_labels(details: Facts, file_text: str = "") -> set[str]:
+    """Return the labels that a container's arguments, environment and configuration file name."""
+    settings = [*(details.get("Args") or ()), *(details["Config"].get("Env") or ())]
+    return set(_REFERENCE.findall(" ".join([*settings, _COMMENT.sub("", file_text)])))
+
+
+def read_used_labels(client: Docker, container_id: str) -> tuple[str, ...]:
+    """Like `list_used_labels`, with the file that Traefik would load. Raises DockerError."""
+    with docker_errors(f"read Traefik's settings in container {container_id[:12]}"):
+        details = client.api.inspect_container(container_id)
+        texts = (_read_file(client, container_id, path) for path in _list_paths(details))
+        return tuple(sorted(list_used_labels(details, next(filter(None, texts), ""))))
+
+
+def _list_paths(details: Facts) -> list[str]:
+    """Return the places where Traefik looks for its file, in its order."""
+    variables = dict(entry.partition("=")[::2] for entry in details["Config"].get("Env") or ())
+    home = variables.get("HOME", "/root")
+    directories = ("/etc/traefik", variables.get("XDG_CONFIG_HOME", ""), f"{home}/.config", ".")
+    paths = _FILE_OPTION.findall(" ".join(details.get("Args") or ()))
+    paths += [f"{directory}/traefik.{kind}" for directory in directories for kind in ("toml", "yaml", "yml")]
+    start = details["Config"].get("WorkingDir") or "/"
+    return list(dict.fromkeys(posixpath.normpath(posixpath.join(start, path)) for path in paths))
+
+
+def _read_file(client: Docker, container_id: str, path: str) -> str:
+    with ignoring_error(status=HTTPStatus.NOT_FOUND):
+        chunks, stat = client.api.get_archive(container_id, path)
+        if stat["linkTarget"]:  # Docker has resolved all links
+            b"".join(chunks)  # it locks the container until the response is read
+            chunks, stat = client.api.get_archive(container_id, stat["linkTarget"])
+        if stat["size"] <= _MAX_FILE_BYTES and not stat["mode"] & _DIRECTORY_MODE:
+            return unpack_file(b"".join(chunks)).decode(errors="replace")
+    return ""
