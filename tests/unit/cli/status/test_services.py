@@ -129,6 +129,14 @@ def test_all_views_agree_on_a_hosts_containers(
         assert ("lost with host2: db" in lines) == is_silent
 
 
+def test_a_restarting_router_does_not_make_its_services_seem_stopped(
+    api: CannedRouterApi, capsys: Output
+) -> None:
+    report = _make_report(is_silent=False)
+    report["DNS"]["FormerContainers"] = [report["DNS"]["Containers"].pop()]
+    assert "-\tdb\thost2\tunknown\tdb\n" in _run(api, report, "services", capsys, is_tty=False)
+
+
 @pytest.mark.parametrize(("network", "losses"), [("key:shop", []), ("key:blog", ["lost with host2: db"])])
 def test_only_a_service_on_the_same_network_is_a_replica(network: str, losses: list[str]) -> None:
     report = _make_report(is_silent=True)

@@ -143,3 +143,20 @@ def test_requests_to_many_hosts_are_repeated_later(peers: int, requests: int) ->
     for step in range(12):
         host.records.on_wake(step / 8)
     assert len(host.sent) == requests
+
+
+def test_records_of_departed_hosts_are_kept_up_to_a_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(replication, "MAX_HOST_BYTES", measure(make_record("ab")))
+    topology = FakeTopology({US: 1})
+    records = RecordReplicator(US, topology)
+    records.channel = NullChannel()
+    for number, name in enumerate(("ab", "cd"), 2):
+        peer, now = PeerName(number), number * 100
+        topology.uids[peer] = number
+        records.on_broadcast(peer, Update(Stamp(number, 1), 0, {name: make_record(name)}).encode(0), now)
+        del topology.uids[peer]
+        topology.uids[PeerName(number + 10)] = 1  # the fake counts only changes that last
+        records.on_wake(now)
+        records.on_wake(now + RECOVERY_S)
+        assert [stored.record.id for stored in records.list_former()] == [name]
+        assert not list(records.table)
