@@ -12,8 +12,10 @@ PRUNE = (
     "docker system prune -f --volumes && { docker volume prune -af || true; }"
     " && ! docker volume inspect weavedb"
 )
-#: Like a lost disk, this also removes the copy that `weave stop` makes.
-LOSE_VOLUME = f"docker volume rm weavedb && rm -r {CONFIG}/weavedb"
+#: This also removes the copy that `weave stop` makes, so that only the router's backup is left.
+LOSE_VOLUME_ONLY = f"docker volume rm weavedb && rm -r {CONFIG}/weavedb"
+#: Like a lost disk, this leaves no copy.
+LOSE_VOLUME = f"{LOSE_VOLUME_ONLY} && (cd {CONFIG}/discovery && rm -f weave.db share.json members.json)"
 
 
 def read_config(host):

@@ -21,6 +21,9 @@ from weave_cli.base.json_values import Json, describe_error
 NETWORK_FILE: Final = "network.json"
 #: Written by the router, and once by `weave launch --join`; see router/members/storage.py.
 MEMBERS_FILE: Final = "members.json"
+#: The router's database, and its second copy of this host's share; see router/ipam/share_copy.py.
+DATABASE_FILE: Final = "weave.db"
+SHARE_FILE: Final = "share.json"
 #: A random variable of the router's container; see router/container_files.py.
 CONTAINER_KEY: Final = "WEAVE_CONTAINER_KEY"
 #: members.json is the largest: it can hold the records of two networks, 6 MiB each before escaping.

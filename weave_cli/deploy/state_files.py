@@ -2,6 +2,8 @@
 
 Docker prunes volumes that no container uses. So while both daemons are stopped, a copy of their volume is
 kept next to the stored configuration. It is deleted before either starts, and is therefore never out of date.
+
+The router also keeps a backup of its own files there, and restores lost ones itself (router/backup.py).
 """
 
 from __future__ import annotations
@@ -21,6 +23,7 @@ from weave_cli.base.interrupts import undone_by
 from weave_cli.base.names import PLUGIN_CONTAINER, PLUGIN_STATE
 from weave_cli.base.password_file import split_passwords
 from weave_cli.base.reporter import Reporter
+from weave_cli.base.secret_files import DATABASE_FILE, MEMBERS_FILE, SHARE_FILE
 from weave_cli.base.settings import Settings
 from weave_cli.deploy import own_containers, services, volumes
 from weave_cli.deploy.host_config import config_path, read_config
@@ -33,10 +36,41 @@ from weave_cli.engine.managed_spec import SWARM_JOURNAL
 #: Suffixes of the copy's directory while it is written or deleted, and while the volume is incomplete.
 _PARTIAL: Final = ".partial"
 _RESTORING: Final = ".restoring"
+_BACKUP_FILES: Final = (MEMBERS_FILE, DATABASE_FILE, SHARE_FILE)
 
 
 def find_state_directory(client: Docker, settings: Settings) -> Path | None:
-    """Return the directory with the router's state, which is the copy if the volume was pruned."""
+    """Return the directory with the router's state, which is the copy or the backup if that was lost."""
+    directory = _find_original(client, settings)
+    if not (backups := _list_backups()):
+        return directory
+    if directory is None:
+        return backup_path()
+    missing = [path for path in backups if not (directory / path.name).exists()]
+    if directory.parent != config_path():
+        return backup_path() if missing == backups else directory
+    # A backup program may have read the copy while a launch deleted it, or kept it from an earlier night.
+    is_outdated = any(path.stat().st_mtime > directory.stat().st_mtime for path in backups)
+    return backup_path() if missing or is_outdated else directory
+
+
+def backup_path() -> Path:
+    return config_path("discovery")
+
+
+def _list_backups() -> list[Path]:
+    paths = [backup_path() / name for name in _BACKUP_FILES]
+    # A compromised router could use a link to read a file of the host.
+    return [] if any(path.is_symlink() for path in paths) else [path for path in paths if path.is_file()]
+
+
+def discard_backup(client: Docker, settings: Settings) -> None:
+    """Remove the backup, which a router before 0.11.0 would not update. Keeps the copies of lost files."""
+    if (directory := find_state_directory(client, settings)) and directory != backup_path():
+        clear_state(backup_path(), keep=[name for name in _BACKUP_FILES if not (directory / name).exists()])
+
+
+def _find_original(client: Docker, settings: Settings) -> Path | None:
     if services.are_installed() or has_lost_units(client, settings):
         return on_host(SERVICE_STATE)
     volume = _find_volume(client, settings)
@@ -68,10 +102,14 @@ def has_state(directory: Path | None) -> bool:
 
 def read_targets(directory: Path | None) -> tuple[str, ...]:
     """Return the targets in the database of a stopped router; none if it is missing or damaged."""
-    if directory and (database := directory / "weave.db") in _list_state(directory):
-        with suppress(sqlite3.Error), closing(sqlite3.connect(database)) as connection:
-            rows = connection.execute("SELECT peer FROM target ORDER BY position")
-            return tuple(str(peer) for (peer,) in rows)
+    return read_column(directory, "SELECT peer FROM target ORDER BY position")
+
+
+def read_column(directory: Path | None, query: str) -> tuple[str, ...]:
+    """Query the router's database. The result is empty if that is missing, damaged or in use."""
+    if directory and (database := directory / DATABASE_FILE) in _list_state(directory):
+        with suppress(sqlite3.Error), closing(sqlite3.connect(database, timeout=0)) as connection:
+            return tuple(str(value) for (value,) in connection.execute(query))
     return ()
 
 
@@ -106,7 +144,7 @@ def restore_state(client: Docker, settings: Settings, reporter: Reporter) -> Non
         if is_from_services := has_lost_units(client, settings):
             _take_service_state(settings)
         source = find_state_directory(client, settings)
-        if source is not None and source.parent == config_path():
+        if source is not None and source in (_copy_path(settings), restoring):
             source.rename(restoring)
             copy_state(restoring, on_host(own_containers.ensure_volume(client, settings.state_volume)))
             reporter.notice(

@@ -11,9 +11,12 @@ from typing import Final
 from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError, WeaveError
+from weave_cli.base.json_values import Json, JsonError
 from weave_cli.base.plan import PlannedAction
 from weave_cli.deploy import flags
 from weave_cli.deploy.host_config import read_config
+from weave_cli.deploy.state_files import backup_path, find_state_directory, read_column
+from weave_cli.host.system.own_addresses import is_own_address
 from weave_cli.lifecycle.session import Session
 from weave_cli.router_api.report.host_states import list_hosts
 from weave_cli.router_api.report.ipam import Owner, find_lease, identify_owner, list_owners
@@ -29,6 +32,7 @@ ADVICE_FOR_COPIES: Final = (
     "On a copy of another host, first run 'weave stop-router', or the reset locks the original out."
 )
 
+_REJOIN_ORIGINAL: Final = "If this host was a copy, run 'weave rejoin' on the original when that is back."
 _TAKEOVER_COST: Final = (
     "If this host is a copy, taking its addresses over would duplicate those of the original."
 )
@@ -53,10 +57,8 @@ class Handover:
         if _is_connected(report):
             self._gossip_ends_at = read_steady() + _GOSSIP_GRACE_S
             if _find_own_share(report):
-                session.reporter.notice(
-                    "Handed this host's addresses over to other hosts.\n"
-                    "If this host was a copy, run 'weave rejoin' on the original when that is back."
-                )
+                advice = f"\n{_REJOIN_ORIGINAL}" if may_be_copy(session) else ""
+                session.reporter.notice(f"Handed this host's addresses over to other hosts.{advice}")
         else:
             _warn_if_missed(session, report, "were")
 
@@ -73,6 +75,19 @@ class Handover:
             _warn_if_missed(session, report, "would be")
         elif owner := _find_own_share(report):
             yield PlannedAction(act="hand over", kind=f"{owner.size} addresses", name="to another host")
+
+
+def may_be_copy(session: Session) -> bool:
+    """Return whether this host lacks an address with which it first ran, as a copy of its disk would."""
+    query = "SELECT value FROM meta WHERE key = 'name_history'"  # see router/peers/name_history.py
+    # A running router locks its database.
+    for directory in (find_state_directory(session.client, session.settings), backup_path()):
+        for text in read_column(directory, query):
+            with suppress(JsonError, ValueError):
+                history = Json.parse(text)
+                first = history.get("first", []).texts() or history.get("addresses", []).texts()
+                return not all(map(is_own_address, first))
+    return False
 
 
 def may_have_peers(session: Session) -> bool:
@@ -111,18 +126,19 @@ def _warn_if_missed(session: Session, report: Report, verb: str) -> None:
         argument = identify_owner(owner, list_owners(report["IPAM"], owner.name))
         session.reporter.notice(
             f"No other host is connected, so this host's addresses {verb} left behind.\n"
-            f"{_TAKEOVER_COST} Otherwise, run 'weave rmpeer {argument}' on one of the other hosts.",
+            + _advise(session, f"run 'weave rmpeer {argument}' on one of the other hosts."),
             NoticeCode.NOT_HANDED_OVER,
         )
 
 
 def _warn(session: Session, reason: str) -> None:
     """Print the fix without the router's help, which alone knows whether there are other hosts."""
-    session.reporter.notice(
-        f"{reason}\n{_TAKEOVER_COST} Otherwise, if the mesh has other hosts,"
-        f" run 'weave rmpeer {_read_nickname()}' on one of them.",
-        NoticeCode.NOT_HANDED_OVER,
-    )
+    fix = f"if the mesh has other hosts, run 'weave rmpeer {_read_nickname()}' on one of them."
+    session.reporter.notice(f"{reason}\n{_advise(session, fix)}", NoticeCode.NOT_HANDED_OVER)
+
+
+def _advise(session: Session, fix: str) -> str:
+    return f"{_TAKEOVER_COST} Otherwise, {fix}" if may_be_copy(session) else fix[0].upper() + fix[1:]
 
 
 def _read_nickname() -> str:

@@ -113,6 +113,8 @@ class Planner:
             yield Step(host.restore_files, state).showing(writes)
         if "router" in self._new_containers and state.names["router"] in state.resumers:
             yield Step(host.set_resumer_aside)
+        if "router" in self._new:
+            yield Step(storage.report_lost_state)
         if not state.has_units and self._goal.run - {"proxy"}:
             yield Step(storage.restore_volume)
         if not self._replaces:

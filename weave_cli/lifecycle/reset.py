@@ -22,6 +22,7 @@ from weave_cli.deploy.image.builder import list_outdated_images, remove_outdated
 from weave_cli.deploy.legacy import find_config, load_config
 from weave_cli.deploy.resumer import list_resumers
 from weave_cli.deploy.state_files import (
+    backup_path,
     clear_state,
     erase_volume,
     find_state_directory,
@@ -41,6 +42,7 @@ from weave_cli.lifecycle.foreign import report_left_alone
 from weave_cli.lifecycle.handover import (
     ADVICE_FOR_COPIES,
     Handover,
+    may_be_copy,
     may_have_peers,
     warn_about_stopped_router,
 )
@@ -90,7 +92,7 @@ def plan_reset(
     if keep_config:
         yield Step(store_peers)
     elif routers and not force:
-        _check_running(routers[0].process)
+        _check_running(session, routers[0].process)
         yield leave
     elif not is_running and (routers or _has_stored_state(session)):
         warn_about_stopped_router(session)
@@ -207,6 +209,7 @@ def store_peers(session: Session) -> None:
 
 def clear_addresses(session: Session) -> None:
     with using_state(session.client, session.settings, session.reporter):
+        clear_state(backup_path(), keep=(MEMBERS_FILE,))
         directory = find_state_directory(session.client, session.settings)
         if directory is not None and _has_stored_state(session):
             migrate_settings(directory / "weave.db", config_path("discovery"))
@@ -231,7 +234,7 @@ def _check_unused(session: Session, *, keep_config: bool, hands_over: bool) -> N
     if lines:
         command = "weave reset --force --keep-config" if keep_config else "weave reset --force"
         hint = f"Remove or disconnect them first. To have them disconnected for good, run '{command}'."
-        if hands_over and may_have_peers(session):
+        if hands_over and may_be_copy(session) and may_have_peers(session):
             hint += f"\n{ADVICE_FOR_COPIES}"
         raise DockerError(
             "\n".join(["attached containers would permanently lose their network:", *lines]),
@@ -267,13 +270,14 @@ def _check_router_name(client: Docker, settings: Settings) -> None:
             )
 
 
-def _check_running(router: OurContainer) -> None:
+def _check_running(session: Session, router: OurContainer) -> None:
     if not router.is_running:
+        for_copies = " or on a copy of another host," if may_be_copy(session) else ""
         raise RouterError(
             "cannot leave the cluster: the router is not running",
             hint="Run 'weave relaunch' and try again, to hand this host's addresses over to other hosts.\n"
             "Without a handover, those addresses stay unused until 'weave rmpeer' takes them over."
-            " To accept that, or on a copy of another host, run 'weave reset --force'.",
+            f" To accept that,{for_copies} run 'weave reset --force'.",
             code=Code.ROUTER_STOPPED,
         )
 

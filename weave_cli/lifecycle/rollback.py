@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from weave_cli.base.error_codes import NoticeCode
+from weave_cli.base.settings import is_older
 from weave_cli.deploy.config_values import list_changed
 from weave_cli.deploy.host_state import HostState, Instance
 from weave_cli.deploy.launch_options import COMPONENTS, Component
@@ -32,6 +33,8 @@ def plan_rollback(transaction: Transaction, now: HostState) -> Iterator[Step]:
         steps = _stop_new(name, transaction, now)
         # Units and state must not change under a daemon that could not be stopped.
         yield from steps if before.has_units or goal.as_services else independent(name, steps)
+    if "router" in names and not _has_running_backup(before, now):
+        yield from independent("backup", [Step(storage.discard_backup)])
     yield from independent("key", [Step(storage.restore_key)])
     yield from independent("config", [Step(storage.store_old_config, now.config)])
     yield from _restore_units(transaction, now)
@@ -40,6 +43,13 @@ def plan_rollback(transaction: Transaction, now: HostState) -> Iterator[Step]:
     if goal.installs_managed and before.has_managed and _has_managed_changed(before, now):
         yield from independent("swarm-plugin", [Step(host.build_image), Step(install_managed_plugin)])
     yield from independent("cleanup", _clean_up(goal, before, now))
+
+
+def _has_running_backup(before: Snapshot, now: HostState) -> bool:
+    """Whether the old router runs and updates the backup. A stopped one writes it again at its start."""
+    container = now.containers.get("router") if "router" in before.containers else None
+    router = _find_unchanged_service("router", before, now) or container
+    return router is not None and router.is_running and not is_older(router.process.version or "", "0.11")
 
 
 def _find_unchanged_service(name: Component, before: Snapshot, now: HostState) -> Instance | None:

@@ -19,9 +19,12 @@ from weave_cli.base.clock import read_steady, steady_to_unix
 from weave_cli.base.errors import StoreError, UsageError
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.base.password_file import read_password_file, split_passwords
+from weave_cli.base.secret_files import DATABASE_FILE
 from weave_cli.daemon.router_options import RouterOptions
+from weave_cli.host.system.discovery_directory import find_settings_directory
 from weave_cli.net.addresses import split_target
 from weave_cli.net.network_limit import NetworkLimit
+from weave_cli.router.backup import Backup, restore_backup
 from weave_cli.router.context import RouterContext, Subsystem
 from weave_cli.router.datapath.subsystem import DataPathSubsystem
 from weave_cli.router.discovery.subsystem import DiscoverySubsystem
@@ -58,8 +61,11 @@ class Router:
         # First, so that a bad password file is reported before the database is changed.
         file = options.password_file
         passwords = None if file is None else split_passwords(read_password_file(file))
-        store = Store(Path(options.state_directory) / "weave.db")
+        if backup_directory := find_settings_directory():
+            restore_backup(backup_directory, Path(options.state_directory))
+        store = Store(Path(options.state_directory) / DATABASE_FILE)
         journal = SqliteJournal(store)
+        self._backup = Backup(backup_directory, store, journal) if backup_directory else None
         self._context = context = self._make_context(options, store, journal)
         options = context.options
         self.is_ready = False
@@ -224,6 +230,8 @@ class Router:
             await self._dns.stop()
         await self._peers.stop()
         self._context.pump.stop()
+        if self._backup:
+            self._backup.stop()
         self._context.store.close()
 
     # RouterService
@@ -237,7 +245,7 @@ class Router:
         report = make_report(self._context, self._peers, self._datapath, is_ready=self.is_ready)
         for subsystem in self._subsystems:
             subsystem.add_to(report)
-        if storage := self._context.store.find_warning():
+        if storage := self._context.store.find_warning() or (self._backup and self._backup.find_warning()):
             report["Storage"] = storage
         return report
 
@@ -300,6 +308,9 @@ class Router:
         except StoreError:
             self._send_without_commit()
             raise
+        finally:
+            if self._backup:
+                self._backup.update()
         self._ipam.after_commit()
         self._peers.runner.send_all()
 

@@ -45,7 +45,7 @@ from tests.lab.leftovers import state_of
 from tests.lab.operations import at_once, networks, report, wait_for_connections
 from tests.lab.recreate import RECREATE
 from tests.lab.shell import CommandError
-from tests.lab.stored_config import LOSE_VOLUME
+from tests.lab.stored_config import LOSE_VOLUME, LOSE_VOLUME_ONLY
 from tests.placements import Placement
 
 #: The plugin reconciles every 12 s instead of every minute. That is also how long it waits before it removes
@@ -444,6 +444,13 @@ class Runner:
         # Other hosts may have allocated addresses that this host's containers still use.
         self._follow_advice(host, self._join(host))
 
+    def _lose_volume_only(self, host: LabHost) -> None:
+        """The router restores its backup, which lacks the plugin's records of stopped containers."""
+        require(host, f"weave stop && {LOSE_VOLUME_ONLY}", timeout=_DISRUPTED_S)
+        self._observers[host.number - 1].forget_all()
+        self._judge.forget(host.name)
+        self._launch_on(host)
+
     def _expire_off(self, host: LabHost) -> None:
         self._expire(host, host.power_off, host.boot)
 
@@ -539,6 +546,7 @@ _ACTIONS: Final[Mapping[str, Callable[[Runner, LabHost], None]]] = {
     "copy": Runner._copy,
     "relaunch": Runner._relaunch,
     "lose-volume": Runner._lose_volume,
+    "lose-volume-only": Runner._lose_volume_only,
     "isolate": Runner._cut_off,
     "separate": Runner._separate,
     "heal": Runner._heal,

@@ -51,7 +51,9 @@ def test_the_advice_leads_to_one_encrypted_mesh(lab: Lab) -> None:
     newcomer.run(_list_advised_launches(newcomer, join)[0].replace("TOKEN", token), timeout=120)
     router = report(newcomer)["Router"]
     assert router["Encryption"] and len(router["Peers"]) == 2
-    assert_refused(inviter.sh("weave reset"), "On a copy of another host")
+    refusal = inviter.sh("weave reset")
+    assert_refused(refusal, "attached containers")
+    assert "copy" not in refusal.stderr
 
     newcomer.run("weave stop")
     assert _list_advised_launches(newcomer, "weave status") == ["weave launch --resume"]

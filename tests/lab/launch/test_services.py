@@ -5,6 +5,7 @@ import json
 import pytest
 
 from tests.lab.checks import assert_refused, until, wait_for_ping
+from tests.lab.launch.backups import check_restoration
 from tests.lab.launch.containers import LIMIT_S, ON_SHOP, RUN, SLEEP, list_running, run
 from tests.lab.launch.interrupted_changes import check_recovers, wait_for_daemon
 from tests.lab.operations import address, report, start
@@ -51,6 +52,7 @@ def test_no_container_is_left_down(booting):
     before = identify(host)
     crash_docker_without_the_plugin(host)
     wait_until_up(host)
+    check_restoration(host, "docker rm -f weave weaveplugin && docker volume rm weavedb", "shop", "newer")
 
     run(host, "weave install-service")
     assert list_running(host) == {"weaveproxy", "web", "kept"}
@@ -62,6 +64,9 @@ def test_no_container_is_left_down(booting):
     start(host, "late", ON_SHOP)
     wait_for_ping(host, "late", "kept", timeout=60)
     check_router_sandbox(host)
+    host.run("weave network create depot")
+    check_restoration(host, "weave stop && rm -r /var/lib/weave-service", "depot", "newest")
+    assert host.run("systemctl is-active weave-router") == "active"
 
 
 def crash_docker_without_the_plugin(host):
@@ -81,7 +86,7 @@ def check_router_sandbox(host):
     assert host.run(f"{inside} find /run -type s") == "/run/weave/router/router.sock"
     database = "/var/lib/weave-service/plugin/plugin.db"
     host.run(f"test -f {database} && {inside} test ! -e {database}")
-    for directory in ("/etc", "/root", "/usr"):
+    for directory in ("/etc", "/root", "/usr", "/var/lib/weave-config"):
         host.run(f"{inside} test ! -w {directory}")
     assert "cannot set sysctls" not in host.run("journalctl -u weave-router")
 

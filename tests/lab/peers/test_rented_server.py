@@ -217,12 +217,8 @@ def test_server_is_restored_from_an_old_copy_at_another_address(
     home.run("weave network wait shop")
     address = start(home, "db", "--net=shop")
     start(lost, "web", "--net=shop")
-    stop, archive, resume = (
-        command for _, command in read_guide("backup.md", "Restoring a host from a backup")
-    )
-    if as_services:
-        archive = archive.replace("weave-config", "weave-config weave-service")
-    lost.run(f"cd /tmp && {stop} && {archive} && {resume}", timeout=180)
+    ((_, archive),) = read_guide("backup.md", "Restoring a host from a backup")
+    until(lambda: lost.sh(f"cd /tmp && {archive}").status == 0, 60, "no file changes while tar runs")
     wait_for_ping(lost, "web", address)
     assert lost.run("stat -c %a /tmp/weave.tgz") == "600"
     shutil.copy(lost.outside("/tmp/weave.tgz"), server.outside("/tmp/weave.tgz"))

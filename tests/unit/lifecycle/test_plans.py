@@ -53,8 +53,8 @@ _CHANGES = {
     "install": (
         "weave",
         _INSTALL,
-        "store_old_config, save_names, redeem_token, start_recovery_job, begin, restore_volume,"
-        " hold_dns_socket, set_restart_policy weave, stop weave, move_state,"
+        "store_old_config, save_names, redeem_token, start_recovery_job, begin, report_lost_state,"
+        " restore_volume, hold_dns_socket, set_restart_policy weave, stop weave, move_state,"
         " create router weave-router.service, stop weave-router.service, store_key, allow_bridge_traffic,"
         " start router weave-router.service, wait router weave-router.service, confirm_membership",
         "commit, remove weave, remove_volume, store_range, store_secret_copy, update_boot_guard",
@@ -81,20 +81,20 @@ _ROLLBACKS = {
         "",
         _BOTH,
         "weave",
-        "remove weave, restore_key, store_old_config, remove_volume, remove_bridge",
+        "remove weave, discard_backup, restore_key, store_old_config, remove_volume, remove_bridge",
     ),
     "only the router was switched": (
         "weave weaveproxy",
         _BOTH,
         "weave:exited weave-staged weaveproxy weaveproxy-staged:created",
-        "remove weaveproxy-staged, remove weave-staged, restore_key, store_old_config, stop weave,"
-        " start router weave, wait router weave, report_rollback router, copy_volume",
+        "remove weaveproxy-staged, remove weave-staged, discard_backup, restore_key, store_old_config,"
+        " stop weave, start router weave, wait router weave, report_rollback router, copy_volume",
     ),
     "was stopped": (
         "weave:exited",
         _BOTH,
         "weave:exited weave-staged",
-        "remove weave-staged, restore_key, store_old_config, copy_volume",
+        "remove weave-staged, discard_backup, restore_key, store_old_config, copy_volume",
     ),
     "pruned": (
         "weave weaveproxy",
@@ -107,14 +107,14 @@ _ROLLBACKS = {
         "weave",
         _INSTALL,
         "weave:exited weave-router.service",
-        "remove weave-router.service, restore_key, store_old_config, move_state, remove_units, stop weave,"
-        " start router weave, wait router weave, report_rollback router",
+        "remove weave-router.service, discard_backup, restore_key, store_old_config, move_state,"
+        " remove_units, stop weave, start router weave, wait router weave, report_rollback router",
     ),
     "uninstall": (
         "weave-router.service",
         make_goal("router"),
         "weave-staged",
-        "remove weave-staged, restore_key, store_old_config, move_state, restore_units,"
+        "remove weave-staged, discard_backup, restore_key, store_old_config, move_state, restore_units,"
         " start router weave-router.service, wait router weave-router.service, report_rollback router,"
         " remove_volume",
     ),

@@ -5,6 +5,7 @@ import json
 import socket
 import time
 from collections.abc import Iterator
+from contextlib import closing
 from dataclasses import replace
 
 import pytest
@@ -20,16 +21,16 @@ from weave_cli.base.names import COMPONENT_LABEL, LABEL
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.deploy import own_containers
 from weave_cli.deploy.own_containers import NameInUseError
+from weave_cli.deploy.state_files import backup_path
 from weave_cli.engine import docker_retry
 from weave_cli.engine.client import Docker
 from weave_cli.engine.docker_retry import DockerRetry
 from weave_cli.lifecycle import reset
 from weave_cli.net.addresses import parse_cidr
+from weave_cli.router.peers.name_history import NameHistory
+from weave_cli.router.store.database import Store
 
-_HANDED_OVER = (
-    "Handed this host's addresses over to other hosts.\n"
-    "If this host was a copy, run 'weave rejoin' on the original when that is back."
-)
+_HANDED_OVER = "Handed this host's addresses over to other hosts."
 
 
 def report_with_share(hosts: int, gone: tuple[str, ...] = ("host9",), **ipam: object) -> tuple[int, str]:
@@ -168,7 +169,7 @@ def test_reset_without_a_connection_prints_the_fix(engine, settings, api, force)
     engine.add_ours("weave")
     api.answers["GET /report"] = report_with_share(1)
     (notice,) = apply(plan_reset, engine, settings, force=force).notices
-    assert notice.endswith("Otherwise, run 'weave rmpeer host1' on one of the other hosts.")
+    assert notice.endswith("\nRun 'weave rmpeer host1' on one of the other hosts.")
 
 
 @pytest.mark.parametrize("report", [report_with_share(1, gone=()), report_with_share(1, Refusal="a copy")])
@@ -224,10 +225,8 @@ def test_reset_refuses_while_containers_are_attached_and_names_them_by_network(
         apply(plan_reset, engine, settings, force=False)
     assert caught.value.code == Code.CONTAINERS_ATTACHED
     assert caught.value.message.splitlines()[1:] == ["  network weave: web", "  network red: db (stopped)"]
-    remedy, for_copies = caught.value.hint.splitlines()
-    assert remedy.endswith("disconnected for good, run 'weave reset --force'.")
-    assert for_copies.startswith("On a copy of another host, first run 'weave stop-router'")
-    assert (api.asked, engine.calls) == ([("GET /report", "")], [])
+    assert caught.value.hint.endswith("disconnected for good, run 'weave reset --force'.")
+    assert (api.asked, engine.calls) == ([], [])
     reporter = apply(plan_reset, engine, settings, force=True)
     assert reporter.notices == [
         "Disconnected from network weave: web.",
@@ -238,8 +237,36 @@ def test_reset_refuses_while_containers_are_attached_and_names_them_by_network(
     assert ("DELETE /peer", "") in api.asked
 
 
+def record_addresses(*addresses: str) -> None:
+    """Leave the backup of a router that has started with each of these addresses in turn."""
+    with closing(Store(backup_path() / "weave.db")) as store:
+        for address in addresses:
+            NameHistory(store, [address], 0).forget_former()
+            store.commit()
+
+
+@pytest.mark.parametrize(
+    ("addresses", "may_be_copy"),
+    [(["127.0.0.1"], False), (["192.0.2.1"], True), (["192.0.2.1", "127.0.0.1", "127.0.0.1"], True)],
+)
+@pytest.mark.parametrize("situation", ["connected", "not connected", "stopped"])
+def test_copies_are_mentioned_only_on_a_host_whose_address_has_changed(
+    engine, settings, api, situation, addresses, may_be_copy
+):
+    record_addresses(*addresses)
+    engine.add_ours("weave", status="exited" if situation == "stopped" else "running")
+    if situation != "stopped":
+        engine.add_network("weave", "weavemesh", {"abc": "web"})
+    api.answers["GET /report"] = report_with_share(2 if situation == "connected" else 1)
+    with pytest.raises((DockerError, RouterError)) as caught:
+        apply(plan_reset, engine, settings, force=False)
+    assert ("copy" in caught.value.hint) == may_be_copy
+    assert ("copy" in "".join(apply(plan_reset, engine, settings, force=True).notices)) == may_be_copy
+
+
 @pytest.mark.parametrize(("status", "keep_config"), [("exited", False), ("running", True)])
 def test_refusal_mentions_no_handover_if_there_would_be_none(engine, settings, status, keep_config):
+    record_addresses("192.0.2.1")
     engine.add_ours("weave", status=status)
     engine.add_network("weave", "weavemesh", {"abc": "web"})
     with pytest.raises(DockerError) as caught:

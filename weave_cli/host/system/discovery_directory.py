@@ -1,6 +1,8 @@
 """The host's directories for the sockets and the settings of discovery.
 
 The sockets are not in /run, because Docker may start a container that mounts them before the router runs.
+The settings' directory is the only part of the stored configuration that the router can write, so it also
+holds the router's backup (router/backup.py).
 """
 
 from __future__ import annotations

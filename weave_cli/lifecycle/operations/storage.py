@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from weave_cli.attach import legacy
 from weave_cli.base.errors import StoreError
-from weave_cli.base.names import DEFAULT_RANGE, WAIT_VOLUME
+from weave_cli.base.names import CONFIG_DIRECTORY, DEFAULT_RANGE, WAIT_VOLUME
 from weave_cli.deploy import own_containers, recovery_job, state_files, volumes
 from weave_cli.deploy.host_config import HostConfig, write_config
 from weave_cli.lifecycle import record
@@ -85,6 +85,17 @@ def save_names(session: Session, config: HostConfig) -> None:
 
 def restore_volume(session: Session) -> None:
     state_files.restore_state(session.client, session.settings, session.reporter)
+
+
+def report_lost_state(session: Session) -> None:
+    client, settings = session.client, session.settings
+    is_lost = state_files.find_state_directory(client, settings) == state_files.backup_path()
+    if is_lost and not volumes.is_unreachable(client, settings.state_volume):
+        session.reporter.notice(f"The router's data is missing; restoring it from {CONFIG_DIRECTORY}.")
+
+
+def discard_backup(session: Session) -> None:
+    state_files.discard_backup(session.client, session.settings)
 
 
 def copy_volume(session: Session) -> None:

@@ -41,6 +41,7 @@ blocked as soon as a ring shows the conflict.
 from __future__ import annotations
 
 import logging
+import math
 import random
 from collections.abc import Callable, Iterable, Mapping
 from itertools import filterfalse
@@ -120,6 +121,7 @@ class Allocator(Gossiper):
         self._recovery_ends_at = float("-inf")
         self._retry_at: float | None = None
         self._peer_deadline: float | None = None
+        self._awaits_owner = False
         if election.seeds and not pool.has_ring:
             pool.divide(election.seeds)
         self.lease, self.merging, self.reserves = build_parts(self)
@@ -380,8 +382,13 @@ class Allocator(Gossiper):
             self._finish_election(now)
         elif source is not None and self._election.is_voter:
             self.begin_election(now)
-        if self.is_waiting_for_peer:
+        if self.is_waiting_for_peer and (not self._awaits_owner or self._is_informed(state)):
             self._end_wait_for_peer(now)
+
+    def _is_informed(self, state: State) -> bool:
+        """Whether a message has the ring of another owner, or of a neighbour that reaches one."""
+        owners = self.peers.other_owners()
+        return state.ring is not None and (state.sender in owners or any(map(self.peers.is_known, owners)))
 
     def _on_ring_update(self, source: PeerName, now: float) -> None:
         self._operations.on_ring_update(source, now)
@@ -395,7 +402,7 @@ class Allocator(Gossiper):
         """Serve a request for space in `wanted`, or for the reserves of several subnets in `demands`."""
         if requester == UNKNOWN_PEER:
             raise RemoteProtocolError("space request from a peer without a name")
-        if not self.pool.has_ring or requester == self._us or self.merging.is_voting:
+        if not self.pool.has_ring or requester == self._us or self.merging.is_voting or self._awaits_owner:
             return
         # The voters of an ephemeral host must choose each grant, so it treats these like any other request.
         if not demands or self.lease.is_ephemeral:
@@ -475,12 +482,25 @@ class Allocator(Gossiper):
 
         For a router that lost data: other peers may own addresses that it considers its own.
         """
-        self._peer_deadline = deadline
+        self._peer_deadline = math.inf if self._awaits_owner else deadline
         self._recovery_ends_at = deadline
         self.has_lost_data = True
 
+    def wait_for_owner(self) -> None:
+        """Neither allocate nor grant before another owner has sent its ring, or all others were removed.
+
+        For a ring from a backup. A host that has joined since then may know only what we have told it.
+        """
+        self._awaits_owner = True
+        self.wait_for_peer(math.inf)
+
+    def end_wait_if_alone(self, now: float) -> None:
+        if self._awaits_owner and not self.peers.other_owners():
+            self._end_wait_for_peer(now)
+
     def _end_wait_for_peer(self, now: float) -> None:
         self._peer_deadline = None
+        self._awaits_owner = False
         self._refuse_pending_if_blocked()
         self._operations.retry(now)
 

@@ -12,8 +12,10 @@ from typing import Final
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.base.secret_files import SHARE_FILE
 from weave_cli.net.addresses import Cidr, Range, format_address, parse_address
 from weave_cli.router.ipam.address_pool import OwnedAddresses, SavedState
+from weave_cli.router.ipam.operations import is_anonymous_owner
 from weave_cli.router.ipam.ring import VERSIONS_AHEAD, Entry, Ring, later_version
 from weave_cli.router.ipam.share_copy import ShareCopy, read_copy, remove_copy, write_copy
 from weave_cli.router.store.database import SAVE_TEXT, Statement, Store
@@ -24,6 +26,8 @@ _GENERATION_KEY: Final = "share_generation"
 _LEASE_KEY: Final = "lease"
 #: Since 0.7.0: addresses that were used as fixed ones, oldest first, separated by spaces.
 _FIXED_KEY: Final = "fixed_addresses"
+#: Since 0.11.0: set in a backup, and kept after its restoration until the ring is known to be current.
+_BACKUP_KEY: Final = "is_backup"
 
 #: The whole range, the peers that first divided it, and the ranges that this host owns.
 Share = tuple[Range, tuple[PeerName, ...], list[Range]]
@@ -46,11 +50,13 @@ class SqliteJournal:
         #: The stored ring and the copy that become current if the commit in progress succeeds.
         self._prepared: tuple[RingOnDisk, ShareCopy | None] | None = None
         self._next_position = 0
-        self._copy_path = store.path.with_name("share.json")
+        self._copy_path = store.path.with_name(SHARE_FILE)
         #: Our share according to the copy; None if the copy is missing or outdated.
         self._copied_share: Share | None = None
         self.is_new = store.is_new
         """Whether there was neither a database nor a copy to restore it from."""
+        self.is_restored = store.find_text(_BACKUP_KEY) is not None
+        """Whether the ring is from a backup, so that our ranges may have gone to other hosts since."""
         store.add_commit_hook(self)
         self._restore_from_copy()
 
@@ -110,6 +116,23 @@ class SqliteJournal:
 
     def remove_owned(self, cidr: Cidr) -> None:
         self._store.queue("DELETE FROM owned WHERE address = ?", cidr.address)
+
+    def plan_backup(self) -> list[Statement]:
+        """The statements that turn a copy of the database into a backup.
+
+        Containers claim their addresses again. An outdated record would let one start with an address that
+        another host has got since.
+        """
+        rows = self._store.query("SELECT address, ident, is_container FROM owned")
+        dropped = (
+            address for address, ident, is_container in rows if is_container or is_anonymous_owner(ident)
+        )
+        deletions = (("DELETE FROM owned WHERE address = ?", (address,)) for address in dropped)
+        return [(SAVE_TEXT, (_BACKUP_KEY, "yes")), *deletions]
+
+    def end_restoration(self) -> None:
+        self.is_restored = False
+        self._store.queue("DELETE FROM meta WHERE key = ?", _BACKUP_KEY)
 
     def save_fixed(self, addresses: Sequence[int]) -> None:
         self._store.save_text(_FIXED_KEY, " ".join(map(format_address, addresses)))

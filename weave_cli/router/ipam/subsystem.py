@@ -5,10 +5,13 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Collection
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
+from weave_cli.base.errors import RouterError, StoreError
 from weave_cli.base.names import MESH_NETWORK, PeerName
+from weave_cli.net.addresses import format_address
 from weave_cli.router.context import RouterContext, Subsystem
 from weave_cli.router.datapath.exposures import ExposureManager
 from weave_cli.router.dns.service import NameRecordService
@@ -24,6 +27,7 @@ from weave_cli.router.ipam.merging import Merging
 from weave_cli.router.ipam.reporting import add_leases, report_addresses
 from weave_cli.router.ipam.reserves import Reserves
 from weave_cli.router.ipam.service import AllocatorService
+from weave_cli.router.ipam.unrecorded_addresses import list_isolated_endpoints
 from weave_cli.router.networks.subsystem import NO_ADDRESS_SPACE, AddressSpace, NetworksSubsystem
 from weave_cli.router.peers.name_history import joins_existing_mesh
 from weave_cli.router.peers.subsystem import PeersSubsystem
@@ -84,6 +88,7 @@ class IpamSubsystem(NoIpam):
         assert options.address_range is not None and options.default_subnet is not None
         self._context = context
         self._journal = journal
+        self._is_started = False
         self._contacts = peers.contacts
         self._effects = LeaseEffects(context, peers, exposures, names)
         setup = options.first_ring
@@ -217,13 +222,25 @@ class IpamSubsystem(NoIpam):
         ]
 
     async def start(self) -> None:
-        await self.service.unrecorded.start(is_new_database=self._journal.is_new)
+        journal = self._journal
+        await self.service.unrecorded.start(is_new_database=journal.is_new, is_restored=journal.is_restored)
+        # The plugin claims these too, but a peer could be granted them before it has started.
+        for cidr in await asyncio.to_thread(list_isolated_endpoints) if journal.is_restored else ():
+            with suppress(RouterError, StoreError):
+                await self.service.claim(
+                    format_address(cidr.address), cidr, is_in_use=True, is_container=False
+                )
+        self._is_started = True
 
     def on_dialling(self) -> None:
         self.service.unrecorded.start_wait_timeout()
 
     def before_commit(self) -> None:
         self.founding.settle(self._context.clock())
+        if self._journal.is_restored and self._is_started:
+            self.allocator.end_wait_if_alone(self._context.clock())
+            if not self.allocator.is_waiting_for_peer:
+                self._journal.end_restoration()
 
     def after_commit(self) -> None:
         self.service.deliver()

@@ -15,11 +15,11 @@ from contextlib import suppress
 from typing import Final
 
 from weave_cli.base.errors import HostError, StoreError
-from weave_cli.base.names import BRIDGE, EXPOSE_OWNER
+from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, host_link
 from weave_cli.daemon.timers import Timer
 from weave_cli.host.devices.bridge_addresses import BridgeAddress, list_addresses_or_warn
 from weave_cli.host.devices.fdb import read_fdb
-from weave_cli.net.addresses import format_address
+from weave_cli.net.addresses import Cidr, format_address, is_address6
 from weave_cli.net.networks import AUTOMATIC
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.ipam.operations import PendingClaim
@@ -50,7 +50,7 @@ class UnrecordedAddresses:
         self._held: dict[int, BridgeAddress] = {}
         self._timer = Timer("release of recovered addresses", self._release_unused)
 
-    async def start(self, *, is_new_database: bool) -> None:
+    async def start(self, *, is_new_database: bool, is_restored: bool) -> None:
         """Find the addresses that are in use on this host, and reserve them.
 
         Call this before the API or any peer can request an address.
@@ -61,7 +61,10 @@ class UnrecordedAddresses:
         for cidr in self._allocator.owned().get(RECOVERED_OWNER, ()):
             self._allocator.drop_claim(RECOVERED_OWNER, cidr.address)
         unrecorded = [entry for entry in in_use if self._allocator.owner_of(entry.cidr.address) is None]
-        if (unrecorded or is_new_database) and await asyncio.to_thread(_had_peers):
+        if is_restored and self._allocator.peers.other_owners():
+            log.warning("the ring is from a backup: allocating no addresses until another owner connects")
+            self._allocator.wait_for_owner()
+        elif (unrecorded or is_new_database or is_restored) and await asyncio.to_thread(_had_peers):
             log.warning(
                 "this host had peers, and its address records may be incomplete: allocating no"
                 " addresses until another host connects, for at most %.0f s",
@@ -133,6 +136,12 @@ def _list_in_use() -> list[BridgeAddress]:
     Isolated networks are omitted, because the kernel does not show which of them use the allocator.
     """
     return [entry for entry in list_addresses_or_warn() if entry.bridge == BRIDGE]
+
+
+def list_isolated_endpoints() -> list[Cidr]:
+    """List the IPv4 addresses of the plugin's endpoints on isolated networks."""
+    entries = (entry for entry in list_addresses_or_warn() if entry.port.startswith(host_link("")))
+    return [entry.cidr for entry in entries if entry.bridge != BRIDGE and not is_address6(entry.cidr.address)]
 
 
 def _had_peers() -> bool:

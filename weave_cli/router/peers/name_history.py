@@ -28,6 +28,7 @@ class NameHistory:
     """The stored record of when and at which addresses this host has had its peer name.
 
     `since` is in Unix seconds. `former` lists the addresses that the host had before they changed.
+    `first` has its earliest addresses, from which `weave reset` tells whether the host may be a copy.
     """
 
     def __init__(self, store: Store, addresses: Sequence[str], now: float) -> None:
@@ -36,7 +37,8 @@ class NameHistory:
         addresses: the host's current external addresses; empty while its network is not up.
         """
         self._store = store
-        self.since, self.former, previous = _decode(store.find_text(_KEY) or "{}", int(now))
+        self.since, self.former, previous, first = _decode(store.find_text(_KEY) or "{}", int(now))
+        self._first = first or previous or tuple(addresses)
         self._addresses = previous
         # IPv6 is often up before DHCP has finished.
         if previous and (not addresses or (is_ipv6(addresses[0]) and not is_ipv6(previous[0]))):
@@ -59,19 +61,25 @@ class NameHistory:
             self._save()
 
     def _save(self) -> None:
-        saved = {"since": self.since, "former": self.former, "addresses": self._addresses}
+        saved = {
+            "since": self.since,
+            "former": self.former,
+            "addresses": self._addresses,
+            "first": self._first,
+        }
         self._store.save_text(_KEY, json.dumps(saved))
 
 
-def _decode(text: str, now: int) -> tuple[int, tuple[str, ...], tuple[str, ...]]:
-    """Return the time, the former addresses and the last ones. An unreadable history starts again now."""
+def _decode(text: str, now: int) -> tuple[int, tuple[str, ...], tuple[str, ...], tuple[str, ...]]:
+    """Return the time, and the former, last and first addresses. An unreadable history starts again now."""
     try:
         saved = Json.parse(text)
         since = saved.get("since", now).integer()
-        return since, saved.get("former", []).texts(), saved.get("addresses", []).texts()
+        former, last, first = (saved.get(key, []).texts() for key in ("former", "addresses", "first"))
+        return since, former, last, first
     except JsonError as error:
         log.warning("discarding the unreadable history of this host's peer name: %s", error)
-        return now, (), ()
+        return now, (), (), ()
 
 
 def replace_name(store: Store, name: PeerName, rng: random.Random) -> None:

@@ -10,6 +10,7 @@ import os
 import re
 import sqlite3
 from collections.abc import Mapping, Sequence
+from contextlib import closing
 from pathlib import Path
 from typing import Any, Final, Protocol
 
@@ -157,6 +158,26 @@ class Store:
         self._queue = []
         for hook in self._hooks:
             hook.after_commit()
+
+    def count_changes(self) -> int:
+        """A number that grows with each commit that writes something."""
+        return self._db.total_changes
+
+    def export(self, statements: Sequence[Statement]) -> bytes:
+        """Return the committed data as a database file without a log, changed by these statements."""
+        temporary = self.path.with_name(f".{self.path.name}.export")
+        try:
+            temporary.unlink(missing_ok=True)
+            self._db.execute("VACUUM INTO ?", (str(temporary),))
+            with closing(sqlite3.connect(temporary)) as copy, copy:
+                copy.executescript("PRAGMA journal_mode=OFF; PRAGMA synchronous=OFF")
+                for sql, values in statements:
+                    copy.execute(sql, values)
+            return temporary.read_bytes()
+        except (sqlite3.Error, OSError) as error:
+            raise self._error("copy", error) from error
+        finally:
+            temporary.unlink(missing_ok=True)
 
     def find_warning(self) -> Storage | None:
         """Why writes fail or will soon fail; None if the storage is healthy."""

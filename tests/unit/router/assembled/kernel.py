@@ -320,6 +320,7 @@ def _ignore(*_, **__):
 
 #: The functions that each module of the router calls, and that `Kernel` has.
 _CALLS = {
+    "assembly": "find_settings_directory",
     "datapath.announcer": "is_current list_bindings open_binding_events",
     "datapath.exposures": "read_exposed",
     "datapath.host_upkeep": "ensure_network",

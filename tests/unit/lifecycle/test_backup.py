@@ -1,0 +1,90 @@
+"""What commands do with the router's backup. The simulated router has none, so the tests write it."""
+
+import os
+import shutil
+
+import pytest
+
+from tests.unit.lifecycle.machine import BAD_ROUTER, VOLUME
+from weave_cli.base.errors import WeaveError
+from weave_cli.base.host_files import on_host
+from weave_cli.deploy.host_config import config_path
+from weave_cli.deploy.state_files import backup_path, find_state_directory
+from weave_cli.lifecycle import reset
+
+_FILES = {"members.json", "weave.db"}
+
+
+@pytest.fixture
+def launched(machine):
+    machine.launch(encrypt=True)
+    backup_path().mkdir(exist_ok=True)
+    for name in _FILES:
+        shutil.copy(on_host(VOLUME) / name, backup_path())
+    return machine
+
+
+def list_backup():
+    return {path.name for path in backup_path().iterdir()}
+
+
+def find_state(machine):
+    session = machine.session
+    return find_state_directory(session.client, session.settings)
+
+
+def lose_volume(machine):
+    machine.engine.containers.clear()
+    machine.engine.client.api.remove_volume("weavedb")
+    machine.starts = 0
+
+
+def test_a_member_without_its_volume_keeps_its_secret(launched):
+    secret = launched.running["router"][1]
+    lose_volume(launched)
+    launched.launch()
+    assert launched.running["router"][1] == secret and "restoring it from" in launched.notices
+
+
+def test_an_ordinary_relaunch_restores_nothing(launched):
+    launched.relaunch(force=True)
+    assert "restoring" not in launched.notices and list_backup() == _FILES
+
+
+def test_a_link_in_the_backup_is_not_followed(launched):
+    (backup_path() / "members.json").rename(on_host("/private.json"))
+    (backup_path() / "members.json").symlink_to(on_host("/private.json"))
+    lose_volume(launched)
+    with pytest.raises(WeaveError, match="has lost its key"):
+        launched.launch()
+
+
+def test_a_rollback_leaves_no_backup_that_the_old_router_would_let_age(launched):
+    with pytest.raises(WeaveError):
+        launched.relaunch(**BAD_ROUTER)
+    assert "router" in launched.running and list_backup() == set()
+
+
+def test_a_failed_launch_keeps_the_backup_of_a_lost_volume(launched):
+    lose_volume(launched)
+    with pytest.raises(WeaveError, match="died while starting"):
+        launched.launch(**BAD_ROUTER)
+    assert list_backup() == _FILES
+
+
+@pytest.mark.parametrize("fault", ["none", "incomplete", "from an earlier stop"])
+def test_the_copy_of_a_stop_is_preferred_only_if_it_is_complete_and_current(launched, fault):
+    launched.stop()
+    lose_volume(launched)
+    copy = config_path("weavedb")
+    if fault == "incomplete":
+        (copy / "members.json").unlink()
+    elif fault == "from an earlier stop":
+        os.utime(copy, (0, 0))
+    assert find_state(launched) == (copy if fault == "none" else backup_path())
+
+
+def test_a_reset_that_keeps_the_configuration_keeps_no_addresses(launched):
+    launched.stop()
+    reset.clear_addresses(launched.session)
+    assert list_backup() == {"members.json"}
