@@ -80,8 +80,8 @@ class Backup:
     def stop(self) -> None:
         """Copy what is still pending."""
         if self._timer.due is not None:
-            self._timer.cancel()
             self._copy_all()
+            self._timer.cancel()
 
     def find_warning(self) -> Storage | None:
         for name, error in self._errors.items():
@@ -89,10 +89,13 @@ class Backup:
         return None
 
     def _copy_all(self) -> None:
-        self._copied_at.append(asyncio.get_running_loop().time())
         self._copied_changes = self._store.count_changes()
         for name in (DATABASE_FILE, *_URGENT_FILES):
             self._copy(name)
+        if self._errors:  # retry soon, so that the warning ends with its cause
+            self._timer.start(_DELAY_S)
+        else:
+            self._copied_at.append(asyncio.get_running_loop().time())
 
     def _copy(self, name: str) -> None:
         copy = self._directory / name

@@ -55,8 +55,6 @@ class SqliteJournal:
         self._copied_share: Share | None = None
         self.is_new = store.is_new
         """Whether there was neither a database nor a copy to restore it from."""
-        self.is_restored = store.find_text(_BACKUP_KEY) is not None
-        """Whether the ring is from a backup, so that our ranges may have gone to other hosts since."""
         store.add_commit_hook(self)
         self._restore_from_copy()
 
@@ -130,8 +128,11 @@ class SqliteJournal:
         deletions = (("DELETE FROM owned WHERE address = ?", (address,)) for address in dropped)
         return [(SAVE_TEXT, (_BACKUP_KEY, "yes")), *deletions]
 
+    def is_restored(self) -> bool:
+        """Whether the ring is from a backup, so that our ranges may have gone to other hosts since."""
+        return self._store.find_text(_BACKUP_KEY) is not None
+
     def end_restoration(self) -> None:
-        self.is_restored = False
         self._store.queue("DELETE FROM meta WHERE key = ?", _BACKUP_KEY)
 
     def save_fixed(self, addresses: Sequence[int]) -> None:

@@ -88,7 +88,7 @@ class IpamSubsystem(NoIpam):
         assert options.address_range is not None and options.default_subnet is not None
         self._context = context
         self._journal = journal
-        self._is_started = False
+        self._is_restoring = False
         self._contacts = peers.contacts
         self._effects = LeaseEffects(context, peers, exposures, names)
         setup = options.first_ring
@@ -222,24 +222,25 @@ class IpamSubsystem(NoIpam):
         ]
 
     async def start(self) -> None:
-        journal = self._journal
-        await self.service.unrecorded.start(is_new_database=journal.is_new, is_restored=journal.is_restored)
+        is_restored = self._journal.is_restored()
+        await self.service.unrecorded.start(is_new_database=self._journal.is_new, is_restored=is_restored)
         # The plugin claims these too, but a peer could be granted them before it has started.
-        for cidr in await asyncio.to_thread(list_isolated_endpoints) if journal.is_restored else ():
+        for cidr in await asyncio.to_thread(list_isolated_endpoints) if is_restored else ():
             with suppress(RouterError, StoreError):
                 await self.service.claim(
                     format_address(cidr.address), cidr, is_in_use=True, is_container=False
                 )
-        self._is_started = True
+        self._is_restoring = is_restored
 
     def on_dialling(self) -> None:
         self.service.unrecorded.start_wait_timeout()
 
     def before_commit(self) -> None:
         self.founding.settle(self._context.clock())
-        if self._journal.is_restored and self._is_started:
+        if self._is_restoring:
             self.allocator.end_wait_if_alone(self._context.clock())
             if not self.allocator.is_waiting_for_peer:
+                self._is_restoring = False
                 self._journal.end_restoration()
 
     def after_commit(self) -> None:

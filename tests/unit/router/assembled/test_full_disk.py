@@ -38,7 +38,7 @@ async def test_routes_names_and_listings_stay(mesh):
         await home.allocate("second")
     home.set_writable(True)
     await home.allocate("second")
-    assert "Storage" not in home.report()
+    await eventually(lambda: "Storage" not in home.report(), within_s=3)
 
 
 async def test_no_addresses_are_granted_until_they_are_stored(mesh):
