@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple
 
 from weave_cli import __version__
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, LABEL, MTU_OPTION
+from weave_cli.net.network_config import TRUE_VALUES
 
 NAME_OPTION: Final = "com.docker.network.bridge.name"
 BINDING_OPTION: Final = "com.docker.network.bridge.host_binding_ipv4"
@@ -21,6 +22,7 @@ ICC_OPTION: Final = "com.docker.network.bridge.enable_icc"
 _MASQUERADE_OPTION: Final = "com.docker.network.bridge.enable_ip_masquerade"
 _IPV4_OPTION: Final = "com.docker.network.enable_ipv4"
 IPV6_OPTION: Final = "com.docker.network.enable_ipv6"
+_INHIBIT_OPTION: Final = "com.docker.network.bridge.inhibit_ipv4"
 
 #: Marks a bridge that replaced the operator's to add IPv6, and that `weave reset` restores.
 REPLACED_LABEL: Final = f"{LABEL}.replaced"
@@ -35,7 +37,7 @@ _BUILT_IN: Final = {
     IPV6_OPTION: "false",
     "com.docker.network.bridge.gateway_mode_ipv4": "nat",
     "com.docker.network.bridge.gateway_mode_ipv6": "nat",
-    "com.docker.network.bridge.inhibit_ipv4": "false",
+    _INHIBIT_OPTION: "false",
     "com.docker.network.bridge.trusted_host_interfaces": "",
     "com.docker.network.host_ipv4": "",
     "com.docker.network.host_ipv6": "",
@@ -80,6 +82,25 @@ def read_options(bridge: Mapping[str, Any]) -> dict[str, str]:
     """Return the driver options, except the two that newer engines list for every network."""
     options = bridge.get("Options") or {}
     return {key: value for key, value in options.items() if key not in (_IPV4_OPTION, IPV6_OPTION)}
+
+
+def list_routed_subnets(bridge: Mapping[str, Any]) -> list[str]:
+    """Return the subnets whose containers reach other machines through this host."""
+    pools = (bridge.get("IPAM") or {}).get("Config") or ()
+    has_other_gateway = any("DefaultGatewayIPv4" in (pool.get("AuxiliaryAddresses") or ()) for pool in pools)
+    if (
+        bridge.get("Internal")
+        or has_other_gateway
+        or read_options(bridge).get(_INHIBIT_OPTION) in TRUE_VALUES
+    ):
+        return []
+    return [pool["Subnet"] for pool in pools if bridge.get("EnableIPv6") or ":" not in pool["Subnet"]]
+
+
+def asks_for_nat(bridge: Mapping[str, Any], *, ipv6: bool) -> bool:
+    options = {**_BUILT_IN, **read_options(bridge)}
+    mode = options[f"com.docker.network.bridge.gateway_mode_ipv{6 if ipv6 else 4}"]
+    return options[_MASQUERADE_OPTION] in TRUE_VALUES and mode.startswith("nat")
 
 
 def is_isolated_by_docker(bridge: Mapping[str, Any]) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from weave_cli.base.daemon_changes import is_change_in_progress
 from weave_cli.base.errors import UsageError
 from weave_cli.base.escaping import quote_word
 from weave_cli.base.fixes import Fix, Safe, advise, decide, paste
@@ -25,6 +26,8 @@ def read_pending(client: Docker, settings: Settings) -> list[Pending]:
     try:
         config = find_config(client, settings)
         state = observe_daemons(client, use_stored_name(settings, config), config)
+        if is_change_in_progress():  # the router reports it while a daemon is missing
+            return []
         if record.exists() or state.staged or recovery_job.is_legacy(client):
             return [Pending(_describe_change(has_job=recovery_job.exists(client)))]
         network = None

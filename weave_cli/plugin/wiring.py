@@ -36,6 +36,7 @@ from weave_cli.engine.plugin_handshake import ACTIVATE
 from weave_cli.host.devices.bridge_addresses import list_addresses_or_warn
 from weave_cli.host.system.firewall_lock import keep_lock_shared
 from weave_cli.host.system.host_names import keep_copies_current
+from weave_cli.host.system.liveness import problems_file
 from weave_cli.host.system.run_directory import keep_router_linked
 from weave_cli.plugin.docker_networks import DefaultNetwork
 from weave_cli.plugin.failed_starts.container_restarter import ContainerRestarter
@@ -53,6 +54,7 @@ from weave_cli.plugin.lan_members import LanMembers
 from weave_cli.plugin.listener import DriverSocket
 from weave_cli.plugin.network_driver import Admission, NetworkDriver, UnusedDevices
 from weave_cli.plugin.orphans import Cleaner
+from weave_cli.plugin.problem_file import ProblemFile
 from weave_cli.plugin.protocol import has_body
 from weave_cli.plugin.registrar import PluginRegistrar
 from weave_cli.plugin.server import CallHandler, DriverServer, always
@@ -115,6 +117,10 @@ class Plugin:
         self._default = DefaultNetwork(
             docker, router, options.mesh_network_name, wants_multicast_route=options.wants_multicast_route
         )
+        root = self._root = HOST_FILES if HOST_FILES.is_dir() else Path("/")
+        self._problems = ProblemFile(
+            docker, None if options.managed else problems_file(options.http_address, root)
+        )
         self._restarter = ContainerRestarter(
             docker,
             self._monitor,
@@ -122,6 +128,7 @@ class Plugin:
             announce=self._starts.announce,
             wait_until_connected=self._wait_until_connected,
             on_started=self._starts.verify,
+            report_waiting=self._problems.set_waiting,
             fingerprints=read_fingerprints(journal),
         )
         self._stopping = StoppingContainers(docker)
@@ -239,7 +246,8 @@ class Plugin:
             "engine check": self._check_engine,
         }
         if not options.managed:
-            root = HOST_FILES if HOST_FILES.is_dir() else Path("/")
+            root = self._root
+            tasks["problem report"] = self._problems.run
             tasks["registration"] = partial(
                 keep_daemon_registered, options.http_address, "plugin", _describe(options)
             )

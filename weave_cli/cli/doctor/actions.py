@@ -9,7 +9,9 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from weave_cli.base.clock import read_steady
+from weave_cli.base.daemon_changes import CHANGE_IN_PROGRESS, is_change_in_progress, read_change_stamp
 from weave_cli.base.error_codes import ExitStatus
+from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.cli.doctor.connectivity.results import TargetResult
 from weave_cli.cli.doctor.connectivity.runner import run_test
@@ -22,6 +24,7 @@ from weave_cli.cli.output.console import paint
 from weave_cli.cli.output.wrapping import wrap, wrap_fix
 
 _POLL_S: Final = 1.0
+_CHANGE_LIMIT_S: Final = 60.0
 _STYLES: Final = {
     Verdict.OK: "good",
     Verdict.NOTE: "note",
@@ -37,7 +40,7 @@ def doctor(*, wait: float | None, verbose: bool) -> int:
         progress.progress("running checks")
         deadline = read_steady() + (wait or 0.0)
         while True:
-            results = run_checks(settings)
+            results = _run_between_changes(settings, progress)
             worst = find_worst(results)
             remaining_s = deadline - read_steady()
             if worst <= Verdict.NOTE or remaining_s <= 0:
@@ -62,6 +65,20 @@ def doctor(*, wait: float | None, verbose: bool) -> int:
     if any(row["mend"] for row in rows):
         _say_where_to_run(settings)
     return _EXIT_STATUSES.get(worst, ExitStatus.SUCCESS)
+
+
+def _run_between_changes(settings: Settings, reporter: Reporter) -> Findings:
+    """Run the checks, but not during a relaunch, whose missing daemons are no fault."""
+    deadline = read_steady() + _CHANGE_LIMIT_S
+    for _ in range(2):  # a change can begin during the first run
+        while is_change_in_progress() and read_steady() < deadline:
+            reporter.progress(f"waiting: {CHANGE_IN_PROGRESS}")
+            time.sleep(_POLL_S)
+        stamp = read_change_stamp()
+        results = run_checks(settings)
+        if stamp == read_change_stamp() or find_worst(results) <= Verdict.NOTE:
+            break
+    return results
 
 
 def _say_where_to_run(settings: Settings) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from weave_cli.base.errors import DockerError, HostError, RouterError, StoreError
 from weave_cli.base.names import PLUGIN_CONTAINER, PROXY_CONTAINER
@@ -145,6 +145,12 @@ def read_context(settings: Settings) -> CheckContext:
         router_hangs=router_hangs,
         peers=() if report is None else tuple(read_peers(settings)),
     )
+
+
+def refresh_report(context: CheckContext) -> CheckContext:
+    """Read the router's report again, unless the router has not responded the first time."""
+    report = context.report and _read_report(context.settings)[0]
+    return replace(context, report=report) if report else context
 
 
 def _find_service(name: str) -> OurContainer | None:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from enum import IntEnum
 
 from weave_cli.base.fixes import NO_FIX, Fix
@@ -52,6 +52,16 @@ def warning(code: str, message: str, *, why: str, fix: Fix) -> Finding:
 
 def failure(code: str, message: str, *, why: str, fix: Fix) -> Finding:
     return Finding(code=code, verdict=Verdict.FAILURE, message=message, why=why, fix=fix)
+
+
+def merge_by_cause(entries: Iterable[tuple[object, str, Finding]]) -> Iterator[Finding]:
+    """Yield one finding for each cause. An entry has a cause, a network, and that network's finding."""
+    groups: dict[object, list[tuple[str, Finding]]] = {}
+    for cause, network, finding in entries:
+        groups.setdefault((cause, finding.code, finding.verdict), []).append((network, finding))
+    for (_, first), *rest in groups.values():
+        others = ", ".join(network for network, _ in rest)
+        yield replace(first, message=f"{first.message}; the same applies to {others}") if rest else first
 
 
 def find_worst(results: Findings) -> Verdict:

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import re
 import socket
+import time
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from ipaddress import ip_address
+from typing import Final
 
 from weave_cli.attach.bridge import firewall_facts
+from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import DockerError, HostError, WeaveError
 from weave_cli.base.host_port import host_of
 from weave_cli.base.names import DEFAULT_RANGE, DOCKER_GATEWAY_BRIDGE, PLUGIN_DRIVERS, TUNNEL_DEVICE
@@ -24,7 +27,7 @@ from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.engine.client import read_info
 from weave_cli.host.devices.bridge import read_bridge
 from weave_cli.host.firewall import iptables, own_rules
-from weave_cli.host.firewall.facts import IsolatedExposure
+from weave_cli.host.firewall.facts import FirewallFacts, IsolatedExposure
 from weave_cli.host.firewall.firewalld import drops_bridged_ipv6, find_zone, is_used_by_docker
 from weave_cli.host.firewall.lan_bridges import list_lan_bridges
 from weave_cli.host.firewall.nftables import list_docker_bridges
@@ -49,21 +52,26 @@ from weave_cli.router_api.report.connections import find_live_connections, is_ne
 from weave_cli.router_api.report.host_states import HostState, list_hosts
 from weave_cli.router_api.report.reports import Report
 
+#: The router adapts its rules to a new bridge within these times. iptables-legacy sends no events.
+_REPAIR_S: Final = 5.0
+_LEGACY_REPAIR_S: Final = 25.0
+_POLL_S: Final = 0.5
+
 
 def find_firewall_problems(settings: Settings, report: Report) -> tuple[Finding, ...]:
     """Return warnings and failures for `weave status connections`.
 
-    Must be fast, so it queries neither Docker nor other hosts. Returns nothing if the firewall cannot be
-    read, which `weave doctor` reports.
+    Must be fast, so it queries neither Docker nor other hosts, and does not wait for the router to repair
+    its rules. Returns nothing if the firewall cannot be read, which `weave doctor` reports.
     """
     try:
-        state = read_firewall(CheckContext(settings=settings, report=report))
+        state = read_firewall(CheckContext(settings=settings, report=report), checks_rules=False)
     except (WeaveError, OSError):
         return ()
     return tuple(finding for finding in check_firewall(state) if finding.verdict >= Verdict.WARNING)
 
 
-def read_firewall(context: CheckContext) -> FirewallState:
+def read_firewall(context: CheckContext, *, checks_rules: bool = True) -> FirewallState:
     backend = iptables.find_backend()
     listing = tuple(iptables.list_rules(backend))
     listing6 = tuple(iptables.list_rules(iptables.for_ipv6(backend)))
@@ -78,6 +86,8 @@ def read_firewall(context: CheckContext) -> FirewallState:
     )
     if not context.router_runs:
         expected = with_router_facts(expected, listing, listing6)
+    # First, so that the probes see the repaired rules.
+    repairs = _find_repairs(context, expected, backend, ipv6=False) if checks_rules else ()
     port = context.port
     kernel_ports = (("udp", number) for number in list_kernel_ports(port, context.clear_sources))
     # Our rules close the VXLAN port to untrusted hosts, and without the router no trusted peer is known.
@@ -103,7 +113,7 @@ def read_firewall(context: CheckContext) -> FirewallState:
         docker_backends=tuple(iptables.find_docker_backends()),
         nftables_bridges=nftables_bridges,
         docker_firewall=_read_docker_firewall(context) if nftables_bridges else "",
-        repairs=tuple(own_rules.find_repairs(expected, backend)),
+        repairs=repairs,
         listing=listing,
         ports=ports,
         router_runs=context.router_runs,
@@ -141,7 +151,7 @@ def read_firewall(context: CheckContext) -> FirewallState:
     ipv6 = replace(
         state,
         backend=iptables.for_ipv6(backend),
-        repairs=tuple(own_rules.find_repairs(expected, backend, ipv6=True)),
+        repairs=_find_repairs(context, expected, backend, ipv6=True) if checks_rules else (),
         listing=listing6,
         port_probe=port_probe,
         probe_error=probe_error,
@@ -152,6 +162,19 @@ def read_firewall(context: CheckContext) -> FirewallState:
         trusted=_map_trusted(context, ipv6=True),
     )
     return replace(state, ipv6=ipv6)
+
+
+def _find_repairs(
+    context: CheckContext, expected: FirewallFacts, backend: str, *, ipv6: bool
+) -> tuple[str, ...]:
+    """Return the repairs that a running router does not make by itself, as it does after `compose up`."""
+    repairs = own_rules.find_repairs(expected, backend, ipv6=ipv6)
+    deadline = read_steady() + (_LEGACY_REPAIR_S if backend == iptables.LEGACY else _REPAIR_S)
+    while repairs and context.router is not None and context.router_runs and read_steady() < deadline:
+        time.sleep(_POLL_S)
+        remaining = own_rules.find_repairs(expected, backend, ipv6=ipv6)
+        repairs = [line for line in repairs if line in remaining]
+    return tuple(repairs)
 
 
 def _map_trusted(context: CheckContext, *, ipv6: bool) -> dict[Port, tuple[str, ...]]:

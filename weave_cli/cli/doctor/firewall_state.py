@@ -22,7 +22,7 @@ class FirewallState:
     docker_backends: tuple[str, ...]
     """The backends in which Docker has rules; empty if it does not use iptables."""
     repairs: tuple[str, ...]
-    """The `iptables-restore` lines that would restore weave's rules."""
+    """What differs from weave's rules, as lines for `iptables-restore`."""
     listing: tuple[str, ...]
     """The filter table, as `iptables -S` prints it."""
     ports: tuple[Port, ...]

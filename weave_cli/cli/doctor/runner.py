@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import platform
+import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import chain
 from typing import Final
@@ -33,8 +34,8 @@ from weave_cli.cli.doctor.checks.networks import check_networks, check_versions
 from weave_cli.cli.doctor.checks.plugin import check_plugin
 from weave_cli.cli.doctor.checks.resolvers import check_resolvers
 from weave_cli.cli.doctor.checks.unfiltered_bridges import check_unfiltered_bridges
-from weave_cli.cli.doctor.context import CheckContext, DockerRequiredError, read_context
-from weave_cli.cli.doctor.findings import Finding, Findings, failure, note
+from weave_cli.cli.doctor.context import CheckContext, DockerRequiredError, read_context, refresh_report
+from weave_cli.cli.doctor.findings import Finding, Findings, Verdict, failure, note
 from weave_cli.cli.doctor.firewall_facts import read_firewall
 from weave_cli.cli.output.console import BUG_HINT, describe_bug, print_bug
 from weave_cli.host.kernel_probe import probe_kernel
@@ -65,12 +66,45 @@ CATEGORIES: Final[Mapping[str, Callable[[CheckContext], Iterable[Finding]]]] = {
     "expose": check_exposures,
     "leftovers": leftovers.check_leftovers,
 }
+#: These compare Docker, the kernel and the router, which disagree while a container starts or stops.
+_UNSTEADY: Final = ("daemons", "devices", "plugin", "gateway", "containers", "dns", "discovery", "leftovers")
+_MAX_REPEATS: Final = 2
+_REPEAT_DELAY_S: Final = 1.5
 
 
 def run_checks(settings: Settings) -> Findings:
     """Return the findings of all categories that have any."""
     context = read_context(settings)
-    return {name: findings for name in CATEGORIES if (findings := list(run_check(name, context)))}
+    results = {name: list(run_check(name, context)) for name in CATEGORIES}
+    if context.client is not None and context.router_runs:
+        _confirm_problems(results, context)
+    return {name: findings for name, findings in results.items() if findings}
+
+
+def _confirm_problems(results: dict[str, list[Finding]], context: CheckContext) -> None:
+    """Repeat the unsteady checks that have found a problem, and keep only the problems that last.
+
+    A message may have a count that changes, so a problem also lasts if each run has one with its code.
+    """
+    doubtful = [name for name in results if name in _UNSTEADY and _list_problems(results[name])]
+    for _ in range(_MAX_REPEATS):
+        if not doubtful:
+            return
+        time.sleep(_REPEAT_DELAY_S)
+        context = refresh_report(context)
+        for name in tuple(doubtful):
+            before = _list_problems(results[name])
+            codes = {code for code, _ in before}
+            findings = run_check(name, context)
+            results[name] = [
+                each for each in findings if each.verdict < Verdict.WARNING or each.code in codes
+            ]
+            if _list_problems(results[name]) <= before:
+                doubtful.remove(name)
+
+
+def _list_problems(findings: Iterable[Finding]) -> set[tuple[str, str]]:
+    return {(finding.code, finding.message) for finding in findings if finding.verdict >= Verdict.WARNING}
 
 
 def run_check(name: str, context: CheckContext) -> Iterator[Finding]:

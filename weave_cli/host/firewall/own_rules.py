@@ -30,7 +30,7 @@ from weave_cli.host.firewall.iptables import (
     restore,
 )
 from weave_cli.host.firewall.nftables import GATEWAY_TABLE, list_chain_names
-from weave_cli.host.firewall.plans import in_table, plan_removal, plan_repair
+from weave_cli.host.firewall.plans import in_table, list_differences, plan_removal, plan_repair
 from weave_cli.host.firewall.recorded_facts import (
     drops_strays,
     has_admission_rules,
@@ -88,7 +88,7 @@ def plan_chains(facts: FirewallFacts) -> tuple[Chain, ...]:
 
 
 def find_repairs(facts: FirewallFacts, backend: str, *, ipv6: bool = False) -> list[str]:
-    """Return what `ensure_rules` would change, as input for `iptables-restore`."""
+    """Return what `ensure_rules` would change, in the syntax of `iptables-restore`."""
     program = for_ipv6(backend) if ipv6 else backend
     listings = {table: list_rules(program, table) for table in REQUIRED_TABLES}
     facts = replace(facts, network_subnets=read_network_subnets(listings[FILTER]))
@@ -102,7 +102,7 @@ def find_repairs(facts: FirewallFacts, backend: str, *, ipv6: bool = False) -> l
         has_reject=not drops_strays(listings[FILTER]),
     )
     chains = wanted_chains(facts, ipv6=ipv6)
-    return [line for table, listing in listings.items() for line in plan_repair(listing, chains, table)]
+    return [line for table, listing in listings.items() for line in list_differences(listing, chains, table)]
 
 
 def read_exposures() -> tuple[Exposure, ...]:

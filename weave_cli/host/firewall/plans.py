@@ -35,6 +35,16 @@ def plan_repair(listing: Sequence[str], chains: Iterable[Chain], table: str = FI
     return _as_transaction(table, lines)
 
 
+def list_differences(listing: Sequence[str], chains: Iterable[Chain], table: str = FILTER) -> list[str]:
+    """Return the rules that `plan_repair` adds, moves or deletes, without those that it only writes again."""
+    plan = plan_repair(listing, chains, table)
+    flushed = tuple(f"-A {line[1:].split()[0]} " for line in plan if line.startswith(":"))
+    present = [line for line in listing if line.startswith(flushed)]
+    missing = [line for line in plan if line.startswith("-") and line not in present]
+    surplus = [f"-D{line[2:]}" for line in present if line not in plan]
+    return [*missing, *surplus] or plan  # only the order within a chain is wrong
+
+
 def plan_removal(listing: Sequence[str], chains: Iterable[Chain], table: str = FILTER) -> list[str]:
     """Return the input for `iptables-restore` that removes these chains from a table, if present."""
     lines: list[str] = []

@@ -30,6 +30,11 @@ def liveness_file(daemon: str, http_address: str, root: Path = Path("/")) -> Pat
     return root / ROUTER_DIRECTORY.lstrip("/") / f"{daemon}-{http_address}.alive"
 
 
+def problems_file(http_address: str, root: Path = Path("/")) -> Path:
+    """Return the file in which the plugin lists its problems; see plugin/problem_file.py."""
+    return liveness_file("plugin", http_address, root).with_suffix(".problems")
+
+
 def announce_liveness(path: Path) -> asyncio.Task[None]:
     """Touch the file now, in case the daemon fails to start, and then until the task is cancelled."""
     import asyncio  # slow to import, and commands also use this module
@@ -67,5 +72,5 @@ def read_age_s(path: Path) -> float | None:
 
 def remove_liveness_files(daemon: str) -> None:
     with suppress(OSError):
-        for path in on_host(ROUTER_DIRECTORY).glob(f"{daemon}-*.alive"):
+        for path in on_host(ROUTER_DIRECTORY).glob(f"{daemon}-*"):
             path.unlink()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -117,6 +118,28 @@ def list_autoconfigured_interfaces() -> list[str]:
     rows = read_rows(_IPV6_ROUTES)
     devices = {row[9] for row in rows if len(row) > 9 and int(row[8], 16) & _RTF_ADDRCONF}
     return sorted(device for device in devices if read_sysctl(f"ipv6/conf/{device}/accept_ra") == "1")
+
+
+def has_ipv6_default_route() -> bool:
+    with suppress(OSError):  # the kernel has no IPv6
+        # The second column is the prefix length. Routes that reject packets lead to `lo`.
+        return any(row[1] == "00" and row[-1] != "lo" for row in read_rows(_IPV6_ROUTES))
+    return False
+
+
+def find_disabled_forwarding(device: str, *, ipv6: bool) -> str:
+    """Return the sysctl that keeps this host from routing the packets from a device; empty if none does."""
+    if ipv6:
+        is_forced = read_sysctl(f"ipv6/conf/{device}/force_forwarding") == "1"  # since Linux 6.17
+        is_off = not is_forced and read_sysctl("ipv6/conf/all/forwarding") == "0"
+        return "net.ipv6.conf.all.forwarding" if is_off else ""
+    if read_sysctl(f"ipv4/conf/{device}/forwarding") != "0":
+        return ""
+    return (
+        "net.ipv4.ip_forward"
+        if read_sysctl("ipv4/ip_forward") == "0"
+        else f"net.ipv4.conf.{device}.forwarding"
+    )
 
 
 def list_disabled_forwarding(sources: Iterable[str]) -> list[str]:

@@ -56,6 +56,7 @@ class ContainerRestarter:
         announce: Callable[[Collection[str]], AbstractContextManager[None]],
         wait_until_connected: Callable[[str, str, int], Coroutine[Any, Any, None]],
         on_started: Callable[[str], Awaitable[None]],
+        report_waiting: Callable[[Collection[str]], None],
         fingerprints: Collection[str] = (),
         pauses_s: Sequence[float] = _PAUSES_S,
     ) -> None:
@@ -64,6 +65,7 @@ class ContainerRestarter:
         announce: takes the IDs of the containers that are started within its context.
         wait_until_connected: takes a container's ID, its name if Docker's requests have it, and the number of
         containers queued after it. It returns when that container is on its networks.
+        report_waiting: takes the names of the containers that have yet to be started, whenever they change.
         """
         self._docker = docker
         self._monitor = monitor
@@ -71,6 +73,8 @@ class ContainerRestarter:
         self._announce = announce
         self._wait_until_connected = wait_until_connected
         self._on_started = on_started
+        self._report_waiting = report_waiting
+        self._waiting: set[str] = set()
         self._fingerprints = fingerprints
         self._pauses_s = pauses_s
         self._slots = asyncio.Semaphore(_MAX_PARALLEL)
@@ -97,6 +101,12 @@ class ContainerRestarter:
                 except Exception:
                     self.wake()  # this task is restarted, and no other event may follow
                     raise
+            else:
+                self._set_waiting(set())  # no further attempt follows
+
+    def _set_waiting(self, names: set[str]) -> None:
+        self._waiting = names
+        self._report_waiting(names)
 
     async def _restart_failed(self) -> None:
         started = set[str]().union(*self._started_earlier)
@@ -109,6 +119,7 @@ class ContainerRestarter:
         failed, dependents = await self._docker.read_many(
             lambda client: _list_wanted(client, self._drivers, self._fingerprints, started), resume
         )
+        self._set_waiting({entry.name for entry in (*failed, *dependents)})
         for stage in list_stages((*failed, *dependents)):
             due = [entry for entry in stage if entry not in dependents or not entry.needs.isdisjoint(started)]
             with self._announce([entry.id for entry in due]):
@@ -154,6 +165,7 @@ class ContainerRestarter:
                 is_started = await starting
             if is_started:
                 _log_started(failed)
+                self._set_waiting(self._waiting - {failed.name})
                 await self._on_started(failed.id)
         except DockerError as error:
             log.warning("could not start container %s: %s", failed.name, error)

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import logging
+from contextlib import suppress
 from itertools import chain
 from typing import Any, Final
 
@@ -11,11 +13,12 @@ from aiohttp import web
 from multidict import MultiMapping
 
 from weave_cli.base.clock import read_steady
+from weave_cli.base.daemon_changes import is_change_in_progress
 from weave_cli.base.escaping import escape_line, redact_passwords
 from weave_cli.base.host_port import join_host_port
 from weave_cli.base.names import HTTP_ADDRESS, MESH_NETWORK
 from weave_cli.daemon.supervision import list_failing_tasks
-from weave_cli.host.system.liveness import DAEMONS, MAX_AGE_S, liveness_file, read_age_s
+from weave_cli.host.system.liveness import DAEMONS, MAX_AGE_S, liveness_file, problems_file, read_age_s
 from weave_cli.host.system.tcp_owner import find_tcp_owner
 from weave_cli.router.http.parameters import list_values, read_form, text_response
 from weave_cli.router_api.report.advice import advise_on_refused_change
@@ -71,6 +74,9 @@ class ApiClients:
         if failing := [*own, *chain(*self._failing_tasks.values())]:
             report["FailingTasks"] = failing
         self._add_liveness(report)
+        if plugin is not None or read_steady() <= self._started_at + _REGISTRATION_S:
+            with suppress(OSError, ValueError):  # it has no problems
+                report["PluginProblems"] = json.loads(problems_file(self._http_address).read_bytes())
 
     def _add_liveness(self, report: Report) -> None:
         is_registration_due = read_steady() > self._started_at + _REGISTRATION_S
@@ -79,7 +85,9 @@ class ApiClients:
             if age_s is None:
                 continue
             if daemon not in self._daemons:
-                if is_registration_due or age_s > MAX_AGE_S:
+                if is_change_in_progress():
+                    report["IsChanging"] = True
+                elif is_registration_due or age_s > MAX_AGE_S:
                     report.setdefault("MissingDaemons", []).append(daemon)
             elif age_s > MAX_AGE_S:
                 report.setdefault("HangingDaemons", []).append(daemon)

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Final, TypedDict
+import re
+from collections.abc import Iterable
+from typing import Final, NotRequired, TypedDict
 
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.fixes import NO_FIX, Fix, Safe, decide, paste
@@ -47,6 +49,8 @@ class NetworkProblem(TypedDict):
     Details: list[str]
     Containers: list[str]
     """The running containers that prevent the change."""
+    MoreNetworks: NotRequired[int]
+    """Only from `merge_problems`: the number of further networks that have this problem on this host."""
 
 
 _REASONS: Final[dict[str, str]] = {
@@ -77,6 +81,17 @@ def to_problem(network: str, host: HostCopy, *, is_local: bool) -> NetworkProble
     }
 
 
+def merge_problems(problems: Iterable[NetworkProblem]) -> list[NetworkProblem]:
+    """Return one problem for all networks that have the same cause on one host, such as its boot."""
+    groups: dict[tuple[str, ...], list[NetworkProblem]] = {}
+    for problem in problems:
+        network = problem["Network"]
+        details = (re.sub(rf"\b{re.escape(network)}\b", "", detail) for detail in problem["Details"])
+        own_fix = network if format_update(problem) else ""
+        groups.setdefault((problem["Name"], problem["State"], own_fix, *details), []).append(problem)
+    return [{**first, "MoreNetworks": len(rest)} if rest else first for first, *rest in groups.values()]
+
+
 def describe_reason(problem: NetworkProblem) -> str:
     reason = _REASONS.get(problem["State"], problem["State"])
     details = f" ({', '.join(problem['Details'])})" if problem["Details"] else ""
@@ -84,7 +99,8 @@ def describe_reason(problem: NetworkProblem) -> str:
 
 
 def describe_problem(problem: NetworkProblem) -> str:
-    return f"network {problem['Network']}: {describe_reason(problem)}"
+    more = f" and {problem['MoreNetworks']} more" if "MoreNetworks" in problem else ""
+    return f"network {problem['Network']}{more}: {describe_reason(problem)}"
 
 
 def describe_with_fix(problem: NetworkProblem) -> str:

@@ -15,6 +15,7 @@ from weave_cli.router_api.report.exposures import ExposureStatus
 from weave_cli.router_api.report.ipam import Ipam
 from weave_cli.router_api.report.mesh import Router
 from weave_cli.router_api.report.networks import NetworkProblem
+from weave_cli.router_api.report.plugin_problems import PluginProblems
 
 #: weave never checks for a newer version, but scripts expect the keys of Weave Net's check.
 NO_VERSION_CHECK: Final[dict[str, bool | str]] = {
@@ -128,5 +129,9 @@ class Report(TypedDict):
     """`plugin` and `proxy`, if they have ended without being turned off; present only if there are any."""
     HangingDaemons: NotRequired[list[str]]
     """`plugin` and `proxy`, if they run but do not respond; present only if there are any."""
+    IsChanging: NotRequired[bool]
+    """Present instead of `MissingDaemons` while a command is starting or stopping the daemons."""
+    PluginProblems: NotRequired[PluginProblems]
+    """Present only if there are any."""
     Storage: NotRequired[Storage]
     """The storage problem; present only while the router's disk is full or nearly full."""

@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence, Set
 from typing import Final, NamedTuple
 
+from weave_cli.base.daemon_changes import CHANGE_IN_PROGRESS
 from weave_cli.base.fixes import Safe, paste
 from weave_cli.net.join_advice import describe_revocation
 from weave_cli.router_api.report.address_conflicts import (
@@ -18,6 +19,7 @@ from weave_cli.router_api.report.host_states import Host, HostState, list_hosts
 from weave_cli.router_api.report.ipam import Ipam, RingState, describe_pause, find_ring_state
 from weave_cli.router_api.report.mesh import describe_conflict, describe_missing_address
 from weave_cli.router_api.report.mtu import find_larger_containers
+from weave_cli.router_api.report.plugin_problems import describe_egress_fault, describe_waiting
 from weave_cli.router_api.report.reports import Report, describe_storage
 
 _MAX_DUPLICATES: Final = 10
@@ -75,10 +77,11 @@ def _list_unchecked(report: Report, *, has_access: bool) -> Iterator[str]:
     if not has_access:
         subjects = "Docker, any swarm plugin and the stored configuration"
         yield f"{subjects}; 'sudo weave doctor' on the host checks them"
-        if "Plugin" not in report and "plugin" not in report.get("MissingDaemons", ()):
+        is_missed = "plugin" in report.get("MissingDaemons", ()) or report.get("IsChanging")
+        if "Plugin" not in report and not is_missed:
             yield "whether the plugin, which is not running, is turned off on purpose"
-    if (ipam := report.get("IPAM")) and not _is_only_owner(ipam, report["Router"]["Name"]):
-        for network in _list_full_networks(ipam):
+    if (ipam := report.get("IPAM")) and not is_only_owner(ipam, report["Router"]["Name"]):
+        for network in list_full_networks(ipam)[:_MAX_NOTES]:
             yield f"whether other hosts have free addresses on network {network}; this host has none"
 
 
@@ -105,12 +108,19 @@ def list_local_problems(report: Report) -> Iterator[str]:
 def _list_daemon_problems(report: Report) -> Iterator[str]:
     if not report["Ready"]:
         yield "the router is not ready yet"
+    if report.get("IsChanging"):
+        yield CHANGE_IN_PROGRESS
     for daemon in report.get("MissingDaemons", ()):
         yield f"the {daemon} is configured, but is not running. To fix it: {paste(Safe.RELAUNCH)}"
     for daemon in report.get("HangingDaemons", ()):
         yield f"the {daemon} does not respond, so containers that need it cannot start; {_SEE_DOCTOR}"
     for task in report.get("FailingTasks", ())[:_MAX_NOTES]:
         yield f"the {task['Daemon']}'s task '{task['Task']}' keeps failing: {task['Error']}; {_SEE_DOCTOR}"
+    plugin_problems = report.get("PluginProblems", {})
+    if waiting := describe_waiting(plugin_problems):
+        yield waiting
+    for fault in plugin_problems.get("EgressFaults", ()):
+        yield f"{describe_egress_fault(fault)}; {_SEE_DOCTOR}"
 
 
 def _list_address_problems(ipam: Ipam, own_name: str) -> Iterator[str]:
@@ -128,19 +138,19 @@ def _list_address_problems(ipam: Ipam, own_name: str) -> Iterator[str]:
         yield f"containers get no addresses yet: the other hosts have not divided the range; {_SEE_DOCTOR}"
     elif ipam["PendingAllocates"]:
         yield "containers are waiting for addresses"
-    elif _is_only_owner(ipam, own_name):
-        for network in _list_full_networks(ipam):
+    elif is_only_owner(ipam, own_name):
+        for network in list_full_networks(ipam)[:_MAX_NOTES]:
             yield f"containers get no addresses on network {network}: all are in use"
 
 
-def _is_only_owner(ipam: Ipam, own_name: str) -> bool:
+def is_only_owner(ipam: Ipam, own_name: str) -> bool:
     return all(entry["Peer"] == own_name for entry in ipam["Entries"] or ())
 
 
-def _list_full_networks(ipam: Ipam) -> list[str]:
-    """The first few networks on which this host has no free address, and expects none."""
+def list_full_networks(ipam: Ipam) -> list[str]:
+    """The networks on which this host has no free address, and expects none."""
     empty = [reserve for reserve in ipam.get("Reserves", ()) if not reserve["Free"]]
-    return [reserve["Network"] for reserve in empty if not reserve["IsRefilling"]][:_MAX_NOTES]
+    return [reserve["Network"] for reserve in empty if not reserve["IsRefilling"]]
 
 
 def list_duplicate_problems(report: Report) -> list[str]:

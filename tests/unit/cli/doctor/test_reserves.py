@@ -18,10 +18,13 @@ from weave_cli.cli.doctor.findings import Verdict
         ("other", {"Free": 1}, [Verdict.OK]),
         ("absent", {"IsRefilling": True}, [Verdict.NOTE]),
         ("absent", {"Minimum": 0}, [Verdict.NOTE]),
-        ("us", {}, []),
+        ("us", {}, [Verdict.WARNING]),
+        ("us", {"Free": 1}, []),
     ],
 )
-def test_only_an_absent_owner_makes_a_warning(owner: str, changes: Any, verdicts: list[Verdict]) -> None:
+def test_only_an_absent_owner_or_a_full_network_makes_a_warning(
+    owner: str, changes: Any, verdicts: list[Verdict]
+) -> None:
     report: Any = {
         "Router": {"Name": "us", "Peers": []},
         "IPAM": {

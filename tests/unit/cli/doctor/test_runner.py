@@ -5,10 +5,12 @@ from __future__ import annotations
 import pytest
 
 from tests.fakes.mesh_reports import name_of, troubled_report
+from tests.unit.cli.doctor.checks.support import make_context
+from weave_cli.base.fixes import advise
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.doctor import runner
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Verdict, ok
+from weave_cli.cli.doctor.findings import Finding, Verdict, ok, warning
 from weave_cli.cli.doctor.peer_facts import PeerFacts
 from weave_cli.cli.doctor.runner import run_check, run_checks
 
@@ -36,7 +38,34 @@ def test_check_that_crashes_is_reported_and_the_others_run(monkeypatch: pytest.M
         "second": lambda _: [ok("second.ran", "")],
     }
     monkeypatch.setattr(runner, "CATEGORIES", checks)
-    monkeypatch.setattr(runner, "read_context", lambda _: None)
+    monkeypatch.setattr(runner, "read_context", lambda _: make_context(client=None))
     (crash,), (other,) = run_checks(read_settings({})).values()
     assert (crash.code, crash.verdict, other.code) == ("first.seen", Verdict.FAILURE, "second.ran")
     assert "unexpected ValueError" in crash.message
+
+
+@pytest.mark.parametrize(
+    ("runs", "reported"),
+    [
+        ([[]], []),
+        ([["address: web"], []], []),  # it was starting
+        ([["address: web"], ["interface: db"]], []),  # then another one was stopping
+        ([["address: web"], ["address: db"], []], []),
+        ([["address: web"], ["address: web"]], ["address: web"]),
+        ([["address: web", "address: db"], ["address: db"]], ["address: db"]),
+        ([["address: for 1 s"], ["address: for 3 s"], ["address: for 5 s"]], ["address: for 5 s"]),
+    ],
+)
+def test_only_a_problem_that_lasts_is_reported(
+    runs: list[list[str]], reported: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    remaining = list(runs)
+
+    def check(_: CheckContext) -> list[Finding]:
+        return [warning(text.partition(":")[0], text, why="", fix=advise("")) for text in remaining.pop(0)]
+
+    monkeypatch.setattr(runner, "CATEGORIES", {"containers": check})
+    monkeypatch.setattr(runner, "read_context", lambda _: make_context())
+    monkeypatch.setattr("time.sleep", lambda _: None)
+    findings = run_checks(read_settings({})).get("containers", ())
+    assert ([finding.message for finding in findings], remaining) == (reported, [])

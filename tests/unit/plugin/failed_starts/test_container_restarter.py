@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from contextlib import nullcontext
 from datetime import UTC, datetime, timedelta
 from typing import Any, cast
@@ -33,6 +33,7 @@ def running(engine: FakeEngine) -> set[str]:
 
 def with_restarter(
     scenario: Callable[[FakeEngine, RouterMonitor, ContainerRestarter], Awaitable[None]],
+    report_waiting: Callable[[Collection[str]], None] = lambda names: None,
 ) -> None:
     async def run() -> None:
         engine = FakeEngine()
@@ -47,6 +48,7 @@ def with_restarter(
             announce=lambda containers: nullcontext(),
             wait_until_connected=lambda container, name, waiting: asyncio.sleep(0.001),
             on_started=lambda container: asyncio.sleep(0),
+            report_waiting=report_waiting,
             pauses_s=(0.0, 0.01, 0.01, 0.01),
         )
         task = asyncio.create_task(restarter.run())
@@ -69,6 +71,22 @@ def test_restarts_only_containers_that_failed_without_the_plugin() -> None:
         await until(lambda: running(engine) == {"stranded"})
 
     with_restarter(scenario)
+
+
+def test_reports_each_container_until_it_runs() -> None:
+    reports: list[set[str]] = []
+
+    async def scenario(engine: FakeEngine, monitor: RouterMonitor, restarter: ContainerRestarter) -> None:
+        monitor.contact = cast(RouterInstance, object())
+        for name in ("db", "web"):
+            add_stopped(engine, name, _PLUGIN_MISSING)
+        add_stopped(engine, "stopped", "")
+        restarter.wake()
+        await until(lambda: set() in reports)
+        assert running(engine) == {"db", "web"}
+
+    with_restarter(scenario, lambda names: reports.append(set(names)))
+    assert reports[0] == {"db", "web"} and len(reports[1]) == 1
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterator, Sequence
 
+from weave_cli.base.daemon_changes import CHANGE_IN_PROGRESS
 from weave_cli.base.fixes import Safe, advise, decide, paste
+from weave_cli.base.names import PLUGIN_CONTAINER
 from weave_cli.base.plurals import format_count
 from weave_cli.cli.doctor.checks.reserves import check_reserves
 from weave_cli.cli.doctor.context import CheckContext
@@ -16,6 +18,7 @@ from weave_cli.deploy.plugin_sockets import is_plugin_listening, is_swarm_plugin
 from weave_cli.deploy.proxy_beacon import find_proxy
 from weave_cli.engine.facts import OurContainer
 from weave_cli.engine.managed_spec import ManagedPlugin
+from weave_cli.net.join_advice import RESET_COST, advise_on_joining
 from weave_cli.router_api.report.decisions import (
     advise_on_lost_host,
     advise_on_rejoin,
@@ -34,6 +37,7 @@ from weave_cli.router_api.report.ipam import (
     list_owners,
 )
 from weave_cli.router_api.report.mesh import Member, describe_missing_address
+from weave_cli.router_api.report.plugin_problems import describe_waiting
 from weave_cli.router_api.report.reports import Report, Storage, describe_storage
 
 
@@ -85,6 +89,8 @@ def check_daemons(context: CheckContext) -> Iterator[Finding]:
         )
     if context.report:
         yield from _check_listen_address(context.report)
+        yield from _check_membership(context.report)
+        yield from _check_progress(context, context.report)
         yield from check_reserves(context.report)
         yield check_storage(context.report.get("Storage"))
         yield from check_tasks(context)
@@ -218,10 +224,16 @@ def check_allocator(
             fix=advise("Start the other hosts, or add one with 'weave connect'.")
             + advise_on_starting_over(" --ipalloc-init consensus=1", when="Only if there are no others"),
         )
+    elif state is RingState.WAITING:
+        yield warning(
+            code,
+            "containers are waiting for a free address",
+            why="they do not start until this host or another one has one",
+            fix=paste(Safe.STATUS, "ipam") + advise("start any unreachable host, or stop other containers"),
+        )
     elif state is not RingState.UNREACHABLE:  # otherwise the findings below name the owners
         # The range is divided only when the first address is requested.
-        labels = {RingState.IDLE: "not needed yet", RingState.WAITING: "waiting for a free address"}
-        yield ok(code, f"address allocation: {labels.get(state, state)}")
+        yield ok(code, f"address allocation: {'not needed yet' if state is RingState.IDLE else state}")
     owners = list_owners(ipam, "")
     for owner in (owner for owner in owners if not owner.is_reachable):
         fix = advise("Start it again.") + advise_on_lost_host(format_removal(owner, owners, members))
@@ -266,6 +278,34 @@ def _check_listen_address(report: Report) -> Iterator[Finding]:
             why="it connects to other hosts as soon as the address appears, and not before",
             fix=advise("Start the VPN or interface that has it.")
             + decide("Other hosts must then dial the new address", "weave relaunch --host ADDRESS"),
+        )
+
+
+def _check_membership(report: Report) -> Iterator[Finding]:
+    if not report["Router"].get("IsAdmitted", True):
+        yield failure(
+            "daemons.revoked",
+            "this host is no longer a member",
+            why="the other hosts refuse its connections",
+            fix=advise(
+                f"{RESET_COST} To join again, run {advise_on_joining(report.get('OnlyNetworks', ()))}."
+            ),
+        )
+
+
+def _check_progress(context: CheckContext, report: Report) -> Iterator[Finding]:
+    """Report work that is still going on, and that ends without help."""
+    wait = advise("wait, and run 'weave doctor' again")
+    if report.get("IsChanging"):
+        yield warning("daemons.changing", CHANGE_IN_PROGRESS, why="containers may not start yet", fix=wait)
+    problems = report.get("PluginProblems", {})
+    if message := describe_waiting(problems):
+        names = ", ".join(problems.get("WaitingContainers", ()))
+        yield warning(
+            "daemons.waiting",
+            f"{message}: {names}" if names else message,
+            why="the plugin starts the containers that Docker could not start before weave was ready",
+            fix=format_log(context.plugin, PLUGIN_CONTAINER) + wait,
         )
 
 

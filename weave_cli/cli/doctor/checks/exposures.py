@@ -4,15 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from weave_cli.base.fixes import advise, decide
+from weave_cli.base.fixes import advise
 from weave_cli.cli.doctor.checks.exposure_routing import check_admitted_hosts, check_exposed_routes
+from weave_cli.cli.doctor.checks.gateway import advise_on_forwarding
 from weave_cli.cli.doctor.checks.host_names import check_host_names
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, Verdict, failure, ok, warning
 from weave_cli.host.system.sysctls import list_disabled_forwarding
 from weave_cli.router_api.report.exposures import describe_exposure, name_network
-
-_FORWARDING_COST = "This host then routes between all its networks, and IPv6 SLAAC needs accept_ra=2"
 
 
 def check_exposures(context: CheckContext) -> Iterator[Finding]:
@@ -39,7 +38,7 @@ def check_exposures(context: CheckContext) -> Iterator[Finding]:
                 "expose.forwarding",
                 f"{sysctl} is 0",
                 why=f"the machines of --allow-from cannot reach network {name_network(exposure)}",
-                fix=decide(_FORWARDING_COST, f"sysctl -w {sysctl}=1") + advise("also in /etc/sysctl.d"),
+                fix=advise_on_forwarding(sysctl),
             )
         if exposure["DNSServer"]:
             yield check_host_names(exposure, context.report)

@@ -7,11 +7,12 @@ from contextlib import suppress
 from ipaddress import IPv4Interface, ip_network
 
 from weave_cli.base.docker_service import advise_on_docker_restart, find_docker_service
-from weave_cli.base.fixes import advise, decide
+from weave_cli.base.fixes import Fix, advise, decide
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.daemon_commands import format_resume
 from weave_cli.cli.doctor.findings import Finding, failure, note, warning
+from weave_cli.deploy.gateway_egress import list_egress_faults
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
 from weave_cli.engine.errors import QueryError
@@ -24,6 +25,7 @@ from weave_cli.host.netlink.interfaces import find_interface_address
 from weave_cli.host.netlink.links import find_link, list_addresses, list_links
 from weave_cli.host.netlink.netns import call_in_namespace, read_guest_addresses
 from weave_cli.host.system.listeners import read_remote_addresses
+from weave_cli.host.system.sysctls import find_disabled_forwarding
 from weave_cli.lifecycle.gateway_advice import find_advice
 from weave_cli.lifecycle.guest_advice import find_guest_advice
 from weave_cli.lifecycle.operations.gateway_bridge import (
@@ -34,12 +36,15 @@ from weave_cli.lifecycle.operations.gateway_bridge import (
     read_host_settings,
 )
 from weave_cli.net.addresses import Cidr6, parse_any_cidr
+from weave_cli.router_api.report.plugin_problems import EgressFault, describe_egress_fault
 
 
 def check_gateway(context: CheckContext) -> Iterator[Finding]:
     if context.client is None:
         return
+    faults = set(list_egress_faults(context.client))
     if has_lost_docker_rules(context.settings.docker_socket):
+        faults -= {EgressFault.NAT, EgressFault.NAT6}
         yield failure(
             "gateway.nat",
             DOCKER_RULES_LOST,
@@ -48,6 +53,7 @@ def check_gateway(context: CheckContext) -> Iterator[Finding]:
         )
     else:
         yield from _check_ipv6(context.client)
+    yield from map(_explain_egress_fault, sorted(faults))
     bridge = lookup.inspect_network(context.client, DOCKER_GATEWAY_BRIDGE)
     if guests := find_guest_advice(bridge):
         yield note("gateway.guests", guests.message, why=guests.why, fix=guests.fix)
@@ -64,6 +70,22 @@ def check_gateway(context: CheckContext) -> Iterator[Finding]:
         yield from _check_settings(context.client, bridge)
         yield from _check_published_ports(context.client, endpoints)
         yield from _check_addresses(context.client, endpoints)
+
+
+def _explain_egress_fault(fault: EgressFault) -> Finding:
+    message = describe_egress_fault(fault)
+    if fault in (EgressFault.NAT, EgressFault.NAT6):
+        why = "replies cannot find them; a firewall script may have flushed the table"
+        fix = advise_on_docker_restart(effect="Docker restores its rules only when it starts")
+        return failure("gateway.nat", message, why=why, fix=fix)
+    sysctl = find_disabled_forwarding(DOCKER_GATEWAY_BRIDGE, ipv6=fault is EgressFault.FORWARDING6)
+    why = f"{sysctl} is 0, so other machines cannot reach their published ports either"
+    return failure("gateway.forwarding", message, why=why, fix=advise_on_forwarding(sysctl))
+
+
+def advise_on_forwarding(sysctl: str) -> Fix:
+    cost = "This host then routes between all its networks, and IPv6 SLAAC needs accept_ra=2"
+    return decide(cost, f"sysctl -w {sysctl}=1") + advise("also in /etc/sysctl.d")
 
 
 def _check_own_address(bridge: Facts) -> Iterator[Finding]:

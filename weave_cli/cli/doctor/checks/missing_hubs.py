@@ -16,7 +16,7 @@ from weave_cli.base.fixes import advise, decide
 from weave_cli.base.names import DISCOVERY_DIRECTORY
 from weave_cli.cli.doctor.checks.docker_dns import format_names
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Finding, note, warning
+from weave_cli.cli.doctor.findings import Finding, merge_by_cause, note, warning
 from weave_cli.engine.facts import Facts, NetworkEndpoint, RunningContainer, mounts_from
 from weave_cli.engine.lookup import list_container_rows, list_network_rows
 from weave_cli.net.roles import HUB_OPTION, Role
@@ -47,12 +47,14 @@ def check_hubs(context: CheckContext, containers: Sequence[RunningContainer]) ->
                 spokes.setdefault(endpoint.network_name, []).append(spoke)
     internal = {row["Name"] for row in list_network_rows(context.docker) if row.get("Internal")}
     api = RouterClient(context.settings.http_address)
+    entries: list[tuple[object, str, Finding]] = []
     for network in sorted(spokes):
         with suppress(RouterError):  # other checks report a failing router, or a network that it lacks
-            hosts = api.send(list_host_copies(network))
-            yield from find_missing_hub(
-                network, spokes[network], hosts or (), is_internal=network in internal
-            )
+            hosts = api.send(list_host_copies(network)) or ()
+            for finding in find_missing_hub(network, spokes[network], hosts, is_internal=network in internal):
+                # All networks lose their hub with its host. Only a fix that names a container differs.
+                entries.append((finding.fix, network, finding))
+    yield from merge_by_cause(entries)
 
 
 def find_missing_hub(

@@ -28,7 +28,7 @@ def check_agreement(mtu: MtuReport, slowed: Container[str], *, can_fragment: boo
     yield from _check_low_mtu(mtu, can_fragment=can_fragment)
     if larger := find_larger_containers(mtu):
         if mtu["Kept"] <= mtu["Value"]:  # otherwise the check of containers names each one
-            yield (warning if mtu["Kept"] or slowed else note)(
+            yield warning(
                 "connections.kept-mtu",
                 larger.message,
                 why="their large packets to hosts with a lower MTU need sleeve, or are refused",

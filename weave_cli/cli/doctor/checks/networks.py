@@ -11,7 +11,12 @@ from weave_cli.cli.doctor.findings import Finding, failure, note, warning
 from weave_cli.engine.client import Docker
 from weave_cli.router_api.network_copies import CopyState
 from weave_cli.router_api.report.address_conflicts import advise_on_overlap, describe_overlap
-from weave_cli.router_api.report.networks import NetworkProblem, advise_on_problem, describe_problem
+from weave_cli.router_api.report.networks import (
+    NetworkProblem,
+    advise_on_problem,
+    describe_problem,
+    merge_problems,
+)
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.report.summary import describe_versions
 
@@ -25,7 +30,7 @@ _CONSEQUENCES: Final[dict[str, str]] = {
 
 
 def check_networks(client: Docker | None, report: Report | None) -> Iterator[Finding]:
-    for problem in report.get("NetworkProblems", ()) if report else ():
+    for problem in merge_problems(report.get("NetworkProblems", ())) if report else ():
         state = problem["State"]
         verdict = failure if state == CopyState.BLOCKED else warning
         why = _CONSEQUENCES.get(state, "containers there may be unable to use the network")

@@ -25,6 +25,7 @@ from weave_cli.engine.facts import Facts, OurContainer, read_networks, read_row_
 from weave_cli.engine.failed_starts import list_failed, list_failed_dependents
 from weave_cli.engine.reconnection import list_disconnected, list_missed_networks
 from weave_cli.engine.start_order import list_keys, list_stages, select_dependents
+from weave_cli.router_api.report.plugin_problems import describe_waiting
 
 _OUR_SOCKETS: Final = (f"{MESH_DRIVER}.sock", f"{GLOBAL_DRIVER}.sock")
 _ENDPOINT_DELAY_S: Final = 1.0
@@ -64,7 +65,9 @@ def check_plugin(context: CheckContext) -> Iterator[Finding]:
         )
     elif plugin_networks:
         yield ok("plugin.networks", f"plugin networks: {names}")
-        yield from _check_failed_starts(client)
+        # The check of the daemons names the containers that the plugin is still starting.
+        if not (context.report and describe_waiting(context.report.get("PluginProblems", {}))):
+            yield from _check_failed_starts(client)
         yield from check_lost_networks(client)
     default = context.config.network_name if is_running and context.ipam and not context.config_error else ""
     if default and not networks.list_named(client, default):

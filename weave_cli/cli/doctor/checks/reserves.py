@@ -9,6 +9,7 @@ from weave_cli.base.fixes import Safe, advise, decide, paste
 from weave_cli.cli.doctor.findings import Finding, note, ok, warning
 from weave_cli.router_api.report.ipam import Reserve, RingState, find_ring_state
 from weave_cli.router_api.report.reports import Report
+from weave_cli.router_api.report.summary import is_only_owner, list_full_networks
 
 _CODE: Final = "daemons.reserve"
 _WHY: Final = "new containers there get addresses only while a host with free ones is reachable"
@@ -23,7 +24,14 @@ def check_reserves(report: Report) -> Iterator[Finding]:
         fix = decide("This divides the range now, among the connected hosts", "weave prime")
         yield note(_CODE, "no addresses are in reserve until the range is divided", fix=fix)
     reserves = ipam.get("Reserves", [])
-    if not reserves or all(entry["Peer"] == router["Name"] for entry in ipam["Entries"] or ()):
+    if not reserves or is_only_owner(ipam, router["Name"]):
+        for network in list_full_networks(ipam):
+            yield warning(
+                "daemons.network-full",
+                f"all addresses of network {network} are in use",
+                why="no further container can start there",
+                fix=advise("Stop a container there, or recreate the network with a larger --subnet."),
+            )
         return
     empty = [reserve for reserve in reserves if not reserve["Free"]]
     if not empty:

@@ -13,7 +13,7 @@ from weave_cli.base.docker_service import STOP_EFFECT
 from weave_cli.base.escaping import quote_argument
 from weave_cli.base.fixes import Fix, advise, decide
 from weave_cli.base.names import DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE, find_network_id
-from weave_cli.cli.doctor.findings import Finding, note, warning
+from weave_cli.cli.doctor.findings import Finding, merge_by_cause, note, warning
 from weave_cli.cli.doctor.peer_facts import PeerFacts
 from weave_cli.deploy.address_pools import list_next_subnets
 from weave_cli.engine.client import Docker, read_info
@@ -64,12 +64,14 @@ def check_subnets(
         upcoming = list_next_subnets(read_info(client), local)
         if DOCKER_GATEWAY_BRIDGE in bridges and _can_move_gateway(client):
             routes = [route for route in routes if (route.host, route.device) != _LOCAL_GATEWAY]
+    entries: list[tuple[object, str, Finding]] = []
     for network, subnet in outside:
         for route in routes:
             if route.destination.network.overlaps(subnet.network):
-                yield _explain_route(network, route, bridges if route.host == _THIS_HOST else {})
+                finding = _explain_route(network, route, bridges if route.host == _THIS_HOST else {})
+                entries.append((route, network.name, finding))
         if taken := next(filter(IPv4Network(str(subnet)).overlaps, upcoming), None):
-            yield note(
+            finding = note(
                 "ranges.pools",
                 f"network {network.name} ({subnet}) overlaps with Docker's address pools,"
                 f" so a new bridge on this host may get {taken}",
@@ -77,6 +79,8 @@ def check_subnets(
                 fix=_advise_on_recreation(network)
                 + advise("Or set Docker's default-address-pools on all hosts."),
             )
+            entries.append(("pools", network.name, finding))
+    yield from merge_by_cause(entries)
 
 
 def _can_move_gateway(client: Docker) -> bool:

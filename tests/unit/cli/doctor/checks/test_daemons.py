@@ -65,7 +65,12 @@ def test_managed_plugin(version: str, is_enabled: bool, is_ready: bool, expected
         ({"Elector": True, "KnownNodes": 1, "Quorum": 2}, [], [], "awaiting consensus (quorum 2, known 1)"),
         ({"Elector": False, "KnownNodes": 0, "Quorum": 0}, [], [], "priming"),
         (None, [("host1", True)], [], "ready"),
-        (None, [("host1", True), ("host2", False)], ["somebody"], "waiting for a free address"),
+        (
+            None,
+            [("host1", True), ("host2", False)],
+            ["somebody"],
+            "containers are waiting for a free address",
+        ),
         (None, [("host2", False)], [], None),
     ],
 )
@@ -96,12 +101,10 @@ def test_allocator(
             }
         )
     )
-    states = [
-        finding.message.partition(": ")[2] for finding in findings if finding.code == "daemons.addresses"
-    ]
+    states = [finding.message.split(": ")[-1] for finding in findings if finding.code == "daemons.addresses"]
     assert states == ([] if state is None else [state])
     assert list_problems(findings) == [
-        *(["daemons.addresses warning"] if paxos else []),
+        *(["daemons.addresses warning"] if paxos or pending else []),
         *(["daemons.unreachable-owner warning"] if ("host2", False) in owners else []),
     ]
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.advice import decided
 from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.mesh_reports import mesh_report
@@ -66,3 +68,30 @@ def test_no_fix_removes_the_operators_local_network() -> None:
     assert (
         str(format_container_restart(FakeEngine().client, "app", "proxy", [problem])) == "docker restart app"
     )
+
+
+@pytest.mark.parametrize(
+    ("state", "detail", "count"),
+    [("pending", "", 1), ("failed", "cannot create {}: disk full", 1), ("name-taken", "", 60)],
+)
+def test_one_host_is_one_problem_unless_each_network_has_its_own_fix(
+    state: str, detail: str, count: int
+) -> None:
+    report = mesh_report(3)
+    report["NetworkProblems"] = [
+        {
+            "Network": f"net{number}",
+            "Name": peer["Name"],
+            "NickName": peer["NickName"],
+            "IsLocal": False,
+            "State": state,
+            "Details": [detail.format(f"net{number}")] if detail else [],
+            "Containers": [],
+        }
+        for number in range(60)
+        for peer in report["Router"]["Peers"][1:]
+    ]
+    messages = [finding.message for finding in check_networks(None, report)]
+    assert len(messages) == 2 * count
+    assert ("network net0 and 59 more: host3" in messages[1]) == (count == 1)
+    assert messages[1] in "".join(draw_hosts(report, width=500))

@@ -64,3 +64,14 @@ def test_a_network_outside_only_networks_is_no_reason_to_remove_a_bridge(mocker:
     mocker.patch.multiple(subnets, list_network_rows=lambda _: _BRIDGES, read_info=lambda _: {})
     routes = [HostRoute("this host", parse_cidr("172.18.0.0/16"), "br-0123456789ab")]
     assert not list(check_subnets(stub(), [_make_entry("172.18.0.0/16", is_excluded=True)], _RANGE, routes))
+
+
+def test_one_route_is_one_finding_however_many_networks_it_covers() -> None:
+    networks = [
+        NetworkEntry(name, f"name:{name}", Definition(version=1, subnet=f"198.18.{number}.0/24"))
+        for number, name in enumerate(("blog", "shop", "wiki"))
+    ]
+    routes = [HostRoute(host, parse_cidr("198.18.0.0/16"), "tun0") for host in ("host2", "host3")]
+    first, second = check_subnets(None, networks, _RANGE, routes)
+    assert first.message.endswith("of host2 (tun0); the same applies to shop, wiki")
+    assert "host3" in second.message
