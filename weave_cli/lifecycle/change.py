@@ -7,6 +7,7 @@ from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
 
+from weave_cli.base.daemon_changes import announce_change
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import HostError, WeaveError
 from weave_cli.base.interrupts import FINISHED, INCOMPLETE, Interrupted, undoing, uninterruptible
@@ -61,7 +62,7 @@ class Change:
             request.enrolment.confirm(goal.config)
         elif "router" in created and goal.resumes:
             notices.warn_about_losses(session, self.state.config)
-        with notices.watching_connections(session, self.state, goal):
+        with announce_change(), notices.watching_connections(session, self.state, goal):
             launch = LaunchSession(**vars(session), config=goal.config, enrolment=request.enrolment)
             self._execute(launch)
             if goal.upgrades:

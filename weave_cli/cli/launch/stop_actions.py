@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from weave_cli.base.daemon_changes import announce_change
 from weave_cli.base.interrupts import FINISHED, uninterruptible
 from weave_cli.cli.dns_default import changes as dns_default
 from weave_cli.cli.framework.output_options import get_output, print_dry_run
@@ -42,7 +43,7 @@ def _apply(session: Session, steps: list[Step], retry: DockerRetry | None = None
     if session.is_dry_run:
         print_dry_run(list_shown(steps))
         return
-    with uninterruptible(FINISHED):
+    with uninterruptible(FINISHED), announce_change():
         execute(session, steps, retry)
 
 

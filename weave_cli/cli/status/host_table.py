@@ -17,7 +17,7 @@ from weave_cli.router_api.report.connections import LIVE_STATES, find_failure, f
 from weave_cli.router_api.report.encryption import describe_encryption, describe_old_password
 from weave_cli.router_api.report.host_states import Host, HostState, list_hosts
 from weave_cli.router_api.report.mesh import ROUND_TRIP, LocalConnection
-from weave_cli.router_api.report.networks import describe_with_fix
+from weave_cli.router_api.report.networks import describe_with_fix, merge_problems
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.report.services import UNREACHABLE, describe_losses, list_services
 from weave_cli.router_api.report.summary import describe_versions, list_notes, reach_verdict
@@ -44,7 +44,7 @@ def draw_hosts(
     """Yield a summary line, then hosts with problems, then healthy hosts."""
     verdict = reach_verdict(report, pending)
     hosts = verdict.hosts
-    networks = report.get("NetworkProblems", [])
+    networks = merge_problems(report.get("NetworkProblems", []))
     if verdict.is_healthy:
         headline = [styled("OK", "good"), styled(verdict.summary)]
     else:

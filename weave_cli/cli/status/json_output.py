@@ -21,7 +21,13 @@ from weave_cli.router_api.report.ipam import Ipam, find_ring_state, list_owners
 from weave_cli.router_api.report.leaks import Leaks
 from weave_cli.router_api.report.limited_names import read_names
 from weave_cli.router_api.report.mesh import CONNECTION_STATES, Peer, PeerConnection
-from weave_cli.router_api.report.networks import ASK_DOCTOR, NetworkProblem, describe_problem, format_fix
+from weave_cli.router_api.report.networks import (
+    ASK_DOCTOR,
+    NetworkProblem,
+    describe_problem,
+    format_fix,
+    merge_problems,
+)
 from weave_cli.router_api.report.reports import Report, Storage
 from weave_cli.router_api.report.services import (
     UNREACHABLE,
@@ -87,8 +93,8 @@ def _verdict(report: Report | None, pending: Sequence[str] | None) -> dict[str, 
         problem = "the router does not respond"
         return {"healthy": False, "summary": problem, "problems": [problem], "unchecked": []}
     verdict = reach_verdict(report, pending)
-    networks = map(describe_problem, report.get("NetworkProblems", ()))
     hosts = (f"{host.label} is {host.state}: {host.reason}" for host in verdict.hosts if host.needs_attention)
+    networks = map(describe_problem, merge_problems(report.get("NetworkProblems", ())))
     return {
         "healthy": verdict.is_healthy,
         "summary": verdict.summary,

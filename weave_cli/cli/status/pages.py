@@ -14,6 +14,7 @@ from contextlib import suppress
 from functools import cache, partial
 from typing import Final, NamedTuple
 
+from weave_cli.base.daemon_changes import CHANGE_IN_PROGRESS, is_change_in_progress
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import RouterError, WeaveError
 from weave_cli.base.host_port import join_host_port, parse_listener
@@ -150,6 +151,8 @@ def _read_watched(page: str, settings: Settings, *, wants_details: bool) -> str:
 
 
 def _describe(error: WeaveError) -> str:
+    if is_change_in_progress():  # the error would advise a launch
+        return f"The router is unavailable, because {CHANGE_IN_PROGRESS}."
     return "\n".join(line for line in (error.message, error.hint) if line)
 
 

@@ -23,7 +23,7 @@ from weave_cli.router_api.report.mesh import (
     describe_conflict,
     describe_missing_address,
 )
-from weave_cli.router_api.report.networks import describe_with_fix
+from weave_cli.router_api.report.networks import describe_with_fix, merge_problems
 from weave_cli.router_api.report.reports import Report, describe_storage
 from weave_cli.router_api.report.summary import describe_versions, list_duplicate_problems
 
@@ -120,6 +120,7 @@ def _router_block(report: Report) -> str:
     )
     links = _counts([("established", established[True]), ("pending", established[False])])
     states = Counter(connection["State"] for connection in router["Connections"])
+    networks = merge_problems(report.get("NetworkProblems", ()))
     by_state = _counts((state, states[state]) for state in CONNECTION_STATES)
     return _lines(
         ("Service", "router"),
@@ -136,7 +137,7 @@ def _router_block(report: Report) -> str:
         *(("NameConflict", describe_conflict(conflict)) for conflict in router.get("NameConflicts", ())),
         *(("DeviceProblem", text) for text in describe_device_problems(report.get("DeviceProblems", ()))),
         *(("Exposed", describe_exposure(exposure)) for exposure in report.get("Exposures", ())),
-        *(("NetworkProblem", describe_with_fix(problem)) for problem in report.get("NetworkProblems", ())),
+        *(("NetworkProblem", describe_with_fix(problem)) for problem in networks),
         *(("Duplicate", text) for text in list_duplicate_problems(report)),
         *(("Overlap", describe_overlap_with_fix(row)) for row in report.get("OverlappingNetworks", ())),
         *([("Note", describe_versions(report))] if "OtherVersions" in report else []),
