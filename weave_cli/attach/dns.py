@@ -46,7 +46,7 @@ def make_dns_arguments(run_arguments: Sequence[str], settings: Settings, reporte
     run_arguments: other arguments of the same `docker run`, if the caller passes them.
     """
     given = _scan_run_arguments(run_arguments)
-    domain = None if "--without-dns" in given else find_domain(settings)
+    domain = None if "--without-dns" in given else find_domain(settings, waits=True)
     if domain is None:
         return ""
     arguments = [f"--dns={get_dns_address(settings)}"]
@@ -89,9 +89,17 @@ def find_dns_server(settings: Settings) -> tuple[str, int]:
     return address, port
 
 
-def find_domain(settings: Settings) -> str | None:
-    """The router's domain, the default if the router is unreachable, or None if weaveDNS is disabled."""
+def find_domain(settings: Settings, *, waits: bool = False) -> str | None:
+    """The router's domain, the default if the router is unreachable, or None if weaveDNS is disabled.
+
+    waits: whether to wait for a router that is just starting.
+    """
     try:
-        return RouterClient(settings.http_address).find_domain()
+        return RouterClient(settings.http_address, if_ready=waits).find_domain()
     except RouterUnreachableError:
-        return DEFAULT_DOMAIN
+        if not waits:
+            return DEFAULT_DOMAIN
+    from weave_cli.deploy.router_call import wait_for_router  # loads the Docker SDK
+
+    wait_for_router(settings)
+    return find_domain(settings)

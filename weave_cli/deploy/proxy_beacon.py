@@ -5,10 +5,12 @@ The user's shell evaluates the result, so the socket must belong to root, and in
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.docker_endpoint import may_lead_to
 from weave_cli.base.errors import DockerError, UsageError
 from weave_cli.base.host_files import on_host
@@ -21,6 +23,8 @@ from weave_cli.net.proxy_listeners import parse_listen_address
 
 _TIMEOUT_S: Final = 2.0
 _MAX_BYTES: Final = 65536
+_START_TIMEOUT_S: Final = 15.0
+_POLL_S: Final = 0.1
 
 
 def find_proxy() -> tuple[str, ...] | None:
@@ -28,6 +32,14 @@ def find_proxy() -> tuple[str, ...] | None:
     # Commands from other hosts may run in the plugin's container, which has the host's /run elsewhere.
     paths = (str(on_host(PROXY_BEACON)), f"{DOCKER_DIRECTORY}{PROXY_BEACON.removeprefix('/run')}")
     return next(filter(None, map(_query_beacon, paths)), None)
+
+
+def wait_for_proxy(settings: Settings) -> tuple[str, ...] | None:
+    """Like `find_proxy`, but waits while its container runs without a beacon, as after Docker's start."""
+    deadline = read_steady() + _START_TIMEOUT_S
+    while not (addresses := find_proxy()) and read_steady() < deadline and find_older_proxy(settings):
+        time.sleep(_POLL_S)
+    return addresses
 
 
 def _query_beacon(path: str) -> tuple[str, ...] | None:

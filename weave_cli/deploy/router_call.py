@@ -4,28 +4,32 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Final, TypeVar
 
 from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import DockerError, RouterError, WeaveError
+from weave_cli.base.names import COMPONENT_LABEL
 from weave_cli.base.settings import Settings
 from weave_cli.deploy.service_units import ROUTER_UNIT
 from weave_cli.deploy.services import are_installed, find_service
 from weave_cli.deploy.start_advice import read_start_advice
 from weave_cli.engine import lookup
+from weave_cli.engine.facts import RESUMER
 from weave_cli.router_api.sync import (
     RESPONSE_TIMEOUT_S,
+    STATUS_TIMEOUT_S,
     RouterClient,
     RouterHangsError,
+    RouterStartingError,
     RouterUnreachableError,
 )
 
 T = TypeVar("T")
 
-#: How long a router may take to start listening on a busy host.
-_START_TIMEOUT_S: Final = 5.0
+#: How long a router may take to start on a busy host.
+_START_TIMEOUT_S: Final = 30.0
 _POLL_S: Final = 0.1
 
 
@@ -45,18 +49,31 @@ def call_router(
     deadline = read_steady() + _START_TIMEOUT_S
     while True:
         try:
-            return call(RouterClient(settings.http_address, timeout_s=timeout_s))
+            return call(RouterClient(settings.http_address, timeout_s=timeout_s, if_ready=True))
         except RouterUnreachableError as error:
-            if read_steady() > deadline or not _is_starting(error, settings):
+            if read_steady() > deadline or not _wait_if_starting(error, settings, deadline):
                 raise explain_unreachable(error, settings) from error
         time.sleep(_POLL_S)
 
 
-def _is_starting(error: RouterUnreachableError, settings: Settings) -> bool:
-    """Return whether the router is running but not yet listening."""
+def wait_for_router(settings: Settings) -> None:
+    """Wait for a router that is just starting, in a command that can also do without one."""
+    with suppress(WeaveError):
+        call_router(RouterClient.find_domain, settings, STATUS_TIMEOUT_S)
+
+
+def _wait_if_starting(error: RouterUnreachableError, settings: Settings, deadline: float) -> bool:
+    """Return whether the router is about to respond. First waits for the launch of `docker start weave`."""
+    if isinstance(error, RouterStartingError):
+        return True
     if not isinstance(error.__cause__, ConnectionRefusedError):
         return False
     try:
+        if service := find_service(settings.router_container):
+            return service.is_running or (service.status == "restarting" and not service.restart_count)
+        resumers = {"label": f"{COMPONENT_LABEL}={RESUMER}"}
+        while read_steady() < deadline and lookup.list_container_rows(settings, filters=resumers):
+            time.sleep(_POLL_S)
         return not is_router_down(settings)
     except DockerError:
         return False

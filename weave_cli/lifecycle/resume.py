@@ -14,6 +14,7 @@ from weave_cli.lifecycle.change import prepare_relaunch
 from weave_cli.lifecycle.executor import execute
 from weave_cli.lifecycle.operations import daemons, host
 from weave_cli.lifecycle.operations.swarm_plugin import enable_managed_plugin
+from weave_cli.lifecycle.readiness import wait_for_networks
 from weave_cli.lifecycle.session import Session
 from weave_cli.lifecycle.steps import Step
 
@@ -30,7 +31,7 @@ def resume(session: Session) -> None:
             if copies:
                 execute(session, [Step(start_other_build, copies), Step(enable_managed_plugin)])
             else:
-                prepare_relaunch(session, LaunchOptions()).apply()
+                wait_for_networks(session, prepare_relaunch(session, LaunchOptions()).apply())
         remove_container(client, own_id)
 
 

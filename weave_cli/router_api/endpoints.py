@@ -24,6 +24,8 @@ JSON_TYPE: Final = "application/json"
 
 #: Changes when the router restarts, which tells clients to register their DNS names again.
 INSTANCE_HEADER: Final = "X-Weave-Instance"
+#: In a request, asks a router that is starting to refuse it. In a response, marks that refusal.
+IF_READY_HEADER: Final = "X-Weave-If-Ready"
 #: The User-Agent of weave's commands.
 COMMAND_AGENT: Final = "weave"
 

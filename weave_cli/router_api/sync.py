@@ -46,6 +46,10 @@ class RouterHangsError(RouterUnreachableError):
     """The router's socket is open, but no response has arrived in time."""
 
 
+class RouterStartingError(RouterUnreachableError):
+    """The router has not carried out the request, because it is not ready yet."""
+
+
 def read_response(status: int, headers: Mapping[str, str], body: bytes) -> Response:
     """Convert the parts of an HTTP response to the value that a `Call` reads."""
     return Response(
@@ -68,8 +72,14 @@ def _method(endpoint: Callable[P, Call[T]]) -> Callable[Concatenate[RouterClient
 class RouterClient:
     """Calls the router, on a new connection each time. Most methods are described in `endpoints`."""
 
-    def __init__(self, address: str, *, timeout_s: float = RESPONSE_TIMEOUT_S) -> None:
-        """Create a client for the API at `ip:port`. timeout_s: for a response, except to blocking calls."""
+    def __init__(
+        self, address: str, *, timeout_s: float = RESPONSE_TIMEOUT_S, if_ready: bool = False
+    ) -> None:
+        """Create a client for the API at `ip:port`.
+
+        timeout_s: for a response, except to blocking calls. if_ready: calls may raise RouterStartingError.
+        """
+        self._headers = {endpoints.IF_READY_HEADER: "true"} if if_ready else {}
         self._timeout_s = timeout_s
         self._address = address
 
@@ -132,7 +142,7 @@ class RouterClient:
     def send(self, call: Call[T]) -> T:
         """Send a call and return its result. Raises RouterUnreachableError, or another RouterError."""
         host = join_host_port(*parse_host_port(self._address))
-        headers = {"Host": host, "User-Agent": endpoints.COMMAND_AGENT, **call.headers}
+        headers = {"Host": host, "User-Agent": endpoints.COMMAND_AGENT, **self._headers, **call.headers}
         request = requests.Request(call.method, _BASE_URL, headers, data=call.body).prepare()
         request.url = _BASE_URL + call.target  # `prepare` would resolve a name such as ".." to another route
         timeout_s = None if call.is_blocking else self._timeout_s
@@ -151,4 +161,6 @@ class RouterClient:
                 f"cannot connect to the router at {self._address}: {reason}",
                 hint="'weave doctor' shows the cause, and how to start the router.",
             ) from error
+        if endpoints.IF_READY_HEADER in response.headers:
+            raise RouterStartingError("the router is still starting", hint="Try again.")
         return call.read(read_response(response.status_code, response.headers, response.content))

@@ -80,7 +80,7 @@ def run_everyday_commands(host):
 def check_visit_of_new_host(inviter, host):
     """A host joins, gets the networks and addresses, and hands the addresses back when it leaves."""
     host.run(f"weave launch --join {inviter.run('weave invite -q')}", timeout=180)
-    until(lambda: networks(host) == {"shop", "small", "blog"}, 60, "the new host has the networks")
+    assert networks(host) == {"shop", "small", "blog"}
     run_on(host, "new", "shop")
     wait_for_ping(host, "new", address(inviter, "db"), timeout=60)
     with host.terminal("exec weave forward -o json db:7000 0") as terminal:

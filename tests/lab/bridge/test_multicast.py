@@ -9,7 +9,6 @@ from tests.lab import debian
 from tests.lab.bridge.multicast_hosts import find_network, inside, start
 from tests.lab.checks import until
 from tests.lab.compose import compose_plugin
-from tests.lab.operations import networks
 
 _PAGE = Path(__file__).parents[3] / "docs/reference/bridge-differences.md"
 _SETTING = "-Djgroups.bind_addr=$$(hostname -i)"
@@ -64,7 +63,6 @@ def test_jgroups_forms_a_cluster(launched_pair, image_cache, tmp_path):
     assert _SETTING in example
     example = example.replace("-jar app.jar", "org.jgroups.demos.ViewDemo")
     one.run("weave network create shop")
-    until(lambda: "shop" in networks(two), 30, "both hosts have the network")
 
     def deploy(text):
         for host in launched_pair:

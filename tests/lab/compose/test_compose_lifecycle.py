@@ -7,7 +7,7 @@ from tests.lab.checks import until
 from tests.lab.compose import compose_plugin
 from tests.lab.discovery.discovery_client import discovering, list_containers, wait_for_containers
 from tests.lab.lookups import look_up, wait_for_answer
-from tests.lab.operations import address, networks, start
+from tests.lab.operations import address, start
 
 _COMPOSE = "docker compose -p blog -f /tmp/blog.json"
 _IDLE = {"image": "busybox", "init": True, "command": ["sleep", "1d"]}
@@ -16,7 +16,6 @@ _IDLE = {"image": "busybox", "init": True, "command": ["sleep", "1d"]}
 def test_hook_resolves_as_its_project_and_is_not_a_replica(joined_pair):
     near, far = joined_pair
     near.run("weave network create proxy")
-    until(lambda: "proxy" in networks(far), 30, "both hosts have the network")
     # A hook of this Compose has Docker's default name servers, so it is told to ask weaveDNS.
     server = re.findall(r"--dns[ =](\S+)", near.run("weave dns-args"))[0]
     project = {

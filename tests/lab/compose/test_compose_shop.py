@@ -39,7 +39,6 @@ def test_the_shop_runs_on_three_hosts(lab: Lab, spare_trio: Hosts) -> None:
     at_once(*(partial(prepare_host, host) for host in hosts))
     launch_joined(hosts)
     host1.run("weave network create shop")
-    until(lambda: all("shop" in networks(host) for host in hosts), 30, "all hosts have the network")
     shop_images.load(host1, "nginx")
     start_services(host2, "api db")
     start_services(host3, "api")

@@ -2,9 +2,8 @@
 
 import pytest
 
-from tests.lab.checks import until
 from tests.lab.datapath.traffic import check_traffic, find_endpoint
-from tests.lab.operations import networks, start
+from tests.lab.operations import start
 
 
 def start_on_each(hosts, network):
@@ -20,8 +19,7 @@ def test_an_encrypted_network_carries_all_traffic(joined_pair):
 
 
 def test_vxlan_carries_all_traffic_of_the_automatic_and_a_created_network(launched_pair):
-    one, two = launched_pair
+    one, _ = launched_pair
     one.run("weave network create shop")
-    until(lambda: "shop" in networks(two), 20, "both hosts have the network")
     for network in ("weave", "shop"):
         check_traffic(*start_on_each(launched_pair, network))

@@ -29,7 +29,7 @@ from tests.lab.discovery.discovery_client import directory, list_command, list_c
 from tests.lab.discovery.load import REQUEST, Sample, losing_no_request, repeating
 from tests.lab.hosts import Lab, LabHost
 from tests.lab.needs import CACHE
-from tests.lab.operations import at_once, launch_joined, networks
+from tests.lab.operations import at_once, launch_joined
 
 _PAGE: Final = (DOCS / "guides/discovery.md").read_text()
 
@@ -42,7 +42,6 @@ def test_one_traefik_serves_the_replicas_of_three_hosts(lab: Lab, spare_trio: Ho
     install_traefik(front)
     launch_joined(hosts)
     front.run("weave network create shop")
-    until(lambda: all("shop" in networks(host) for host in hosts), 30, "all hosts have the network")
     front.run("weave discovery enable --real-names shop")
     start_services(hosts[1], "api db")
     start_services(front, "api cache traefik", "host1.yaml")

@@ -43,7 +43,7 @@ class Outcome(NamedTuple):
 def deploy(server: LabHost, home: LabHost) -> None:
     server.run("weave launch --encrypt && weave network create shop", timeout=180)
     token = server.run("weave invite -q")
-    home.run(f"weave launch --join {token} && weave network wait shop", timeout=180)
+    home.run(f"weave launch --join {token}", timeout=180)
     server.run("weave discovery enable --real-names shop")
     start_site(home, "site", "--net=shop --expose 80", *SITE_LABELS)
     static = {

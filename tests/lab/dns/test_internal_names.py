@@ -20,7 +20,6 @@ _SLEEP = "busybox sleep 1d"
 def test_names_on_an_internal_network(launched_pair: tuple[LabHost, LabHost]) -> None:
     one, two = launched_pair
     one.run("weave network create --internal --subnet 10.48.0.0/24 shop")
-    until(lambda: two.run("docker network inspect shop"), 20, "host 2 has the network")
     two.run(f"{_RUN} postgres --net shop --network-alias db --ip 10.48.0.7 {_SLEEP}")
     two.run(f"{_RUN} public --net weave {_SLEEP}")
     until(lambda: "public" in one.run("weave status dns"), 20, "host 1 knows the names")

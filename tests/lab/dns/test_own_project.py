@@ -7,7 +7,7 @@ from tests.lab.checks import until
 from tests.lab.compose import compose_plugin
 from tests.lab.dns.probes import list_findings
 from tests.lab.lookups import look_up, wait_for_answer
-from tests.lab.operations import address, networks, start
+from tests.lab.operations import address, start
 
 _APP = "shop-app-1"
 _COMMON = """
@@ -28,7 +28,6 @@ def compose(host, project, command):
 def deploy(one, two):
     """Start the app on the first host and both redis on the second. Returns their addresses."""
     one.run("weave network create shop && weave network create proxy")
-    until(lambda: {"shop", "proxy"} <= set(networks(two)), 60, "both hosts have the networks")
     for host in (one, two):
         compose_plugin.install(host)
     compose(two, "shop", "up -d redis")

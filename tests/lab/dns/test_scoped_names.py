@@ -8,7 +8,7 @@ from functools import partial
 from tests.lab.checks import until
 from tests.lab.dns_client import a, ask
 from tests.lab.hosts import LabHost
-from tests.lab.operations import networks, start
+from tests.lab.operations import start
 
 _DNS = "--dns=172.17.0.1 --dns-search=weave.local"
 
@@ -28,7 +28,6 @@ def wait_for(host: LabHost, container: str, name: str, *addresses: str) -> None:
 def test_each_network_has_its_own_names(joined_pair: tuple[LabHost, LabHost]) -> None:
     one, two = joined_pair
     one.run("weave network create blog")
-    until(lambda: networks(one) == networks(two) == {"shop", "blog"}, 30, "both hosts have both networks")
     shop_db = start(one, "db", "--net=shop --network-alias=sql.example.com")
     blog_db = start(one, "blog-db-1", "--net=blog --network-alias=db")
     far = start(one, "api1", "--net=shop --network-alias=api")

@@ -22,7 +22,6 @@ def test_the_limit_is_never_lost_silently(lab: Lab, two_hosts: tuple[LabHost, La
     line = f"weave launch --join {server.run('weave invite -q')}"
     assert "lists egde, but the mesh has only edge, office" in launch(home, f"{line} --only-networks egde")
     assert "lists ofice, but" in launch(home, "weave relaunch --only-networks edge,ofice")
-    home.run("weave network wait edge")
 
     check_excluded_network(home)
     check_advice_of_expose(home)
@@ -85,7 +84,6 @@ def check_return_after_revocation(server: LabHost, home: LabHost) -> None:
     assert "removes --only-networks edge,ofice" in launch(home, find_quoted(fix, "weave reset"))
     launch(home, join.replace("TOKEN", token))
     assert report(home)["OnlyNetworks"] == ["edge", "ofice"]
-    home.run("weave network wait edge")
     start(server, "client", "--net=edge")
     wait_for_ping(server, "client", start(home, "app", "--net=edge"), timeout=60)
     assert home.sh("docker run --rm --net=office busybox true").status != 0

@@ -76,7 +76,7 @@ def follow_guide(server: LabHost, home: LabHost) -> None:
         token = "".join(re.findall(r"weave1_\w+", output))
         output = in_project(server if prompt == "server" else home, command.replace("weave1_...", token))
         if token:
-            until(lambda: "edge" in networks(home), 60, "home has the network")
+            assert "edge" in networks(home)
     assert _SETTING in home.outside(f"{PROJECT}/.env").read_text().splitlines()
 
 

@@ -48,7 +48,7 @@ def prepare_home(server: LabHost, home: LabHost) -> None:
     for name, subnet in _IDLE_SUBNETS.items():
         server.run(f"weave network create --internal --subnet {subnet} {name}")
     home.run(f"weave relaunch --only-networks edge,{','.join(_IDLE_SUBNETS)}", timeout=180)
-    until(lambda: networks(home) == {"edge", *_IDLE_SUBNETS}, 60, "home has the listed networks")
+    assert networks(home) == {"edge", *_IDLE_SUBNETS}
     # A subnet from Docker's pools could give its container the address that the intruder has on the server.
     home.run("docker network create --subnet 198.18.7.0/24 private")
     _start(home, "private", f"--net=private {_WEAVE_DNS}")

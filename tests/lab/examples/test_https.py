@@ -172,7 +172,7 @@ def check_server_reaches_nothing_else(internet: Internet, server: LabHost, home:
     assert intrusions.list_effects(server, home) == set()
 
     home.run("weave relaunch --unset only-networks", timeout=180)
-    home.run("weave network wait office && docker run -dt --net=office busybox", timeout=120)
+    home.run("docker run -dt --net=office busybox", timeout=120)
 
     def has_all_effects() -> bool:
         assert intrusions.list_effects(server, home) == intrusions.EFFECTS

@@ -27,7 +27,7 @@ def deploy(server, home, count):
     server.run(f"{always} --name foo --net=weave -h foo.weave.local {SLEEP}")
     server.run(f"{always} --name traefik --net=shop {SLEEP} && docker network connect edge traefik")
     compose_plugin.install(home)
-    run(home, "weave network wait edge && weave network wait shop && docker tag busybox busybox:1.37")
+    run(home, "docker tag busybox busybox:1.37")
     run(home, f"EDGE_LOGIN=none docker compose --project-directory {_EXAMPLE} up -d")
     for number in range(count - _PROJECT_SIZE):
         home.run(f"{always} --name site{number} --net=photos_default {SLEEP}")

@@ -19,7 +19,7 @@ def test_running_containers_stay_connected_while_the_disk_is_full(two_hosts: tup
     server, home = two_hosts
     home.run(_SMALL)
     server.run("weave launch --encrypt && weave network create shop", timeout=180)
-    home.run(f"weave launch --join {server.run('weave invite -q')} && weave network wait shop", timeout=180)
+    home.run(f"weave launch --join {server.run('weave invite -q')}", timeout=180)
     server.run("weave discovery enable --real-names shop")
     options = "--net=shop $(weave dns-args)"
     addresses = {"front": start(server, "front", options), "site": start(home, "site", options)}

@@ -14,7 +14,7 @@ from tests.lab.checks import ping, until
 from tests.lab.compose import compose_plugin
 from tests.lab.hosts import LabHost
 from tests.lab.matrix import on_engines
-from tests.lab.operations import address, networks, start
+from tests.lab.operations import address, start
 
 _RENAMING: Final = "    networks: {default: {driver_opts: {com.docker.network.endpoint.ifname: eth0}}}\n"
 _PAGE: Final = Path(__file__).parents[3] / "docs/reference/compose.md"
@@ -114,7 +114,6 @@ def test_alertmanager_forms_a_cluster(
     section = _PAGE.read_text().partition("\n## Programs that advertise")[2].partition("\n## ")[0]
     (service,) = re.findall(r"```yaml\n(.*?)```", section, re.DOTALL)
     one.run("weave network create shop")
-    until(lambda: "shop" in networks(two), 30, "both hosts have the network")
 
     def deploy(text: str) -> set[str]:
         for host in launched_pair:

@@ -27,8 +27,7 @@ def name(host: LabHost) -> str:
 
 def restart_router(host: LabHost) -> None:
     """Restart the router through Docker, without a weave command, as after a crash or an engine update."""
-    host.run("docker restart -t 5 weave")
-    until(lambda: host.sh("weave status").status == 0, 60, "the router is back")
+    host.run("docker restart -t 5 weave && weave status")
 
 
 @pytest.mark.plain_hosts
@@ -46,8 +45,7 @@ def test_relaunch_keeps_peers_and_name_as_requested(two_hosts: TwoHosts) -> None
     host1.power_off()
     host1.boot()
     assert host1.run("docker ps -q") == "" and "is not present" in host1.sh("weave status").stderr
-    host1.run("docker start weave")
-    until(lambda: host1.sh("weave status").status == 0, 60, "the router is back")
+    host1.run("docker start weave && weave status", timeout=120)
     daemons = ["weaveplugin", "weaveproxy", "weave"]
     until(lambda: host1.run("docker ps -a --format '{{.Names}}'").split() == daemons, 20, "all are back")
     assert (targets(host1), name(host1)) == (changed, peer_name)

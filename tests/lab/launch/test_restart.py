@@ -44,7 +44,6 @@ def test_containers_outlast_stopped_and_killed_daemons(launched_pair):
 @pytest.mark.acts("start a container", "start a dependent container")
 def test_a_host_that_lost_power_comes_back_with_its_containers(joined_pair):
     server, home = joined_pair
-    run(home, "weave network wait shop")
     start(server, "client", ON_SHOP)
     always = f"{RUN} --restart=always"
     home.run(f"{always} --name web {ON_SHOP} {SLEEP} && {always} --name db --net=weave {SLEEP}")

@@ -16,7 +16,6 @@ _LIST_STATE = "docker ps -aq; docker network ls -q; ls /run/docker/plugins"
 @pytest.mark.plain_hosts
 def test_a_member_is_stopped_resumed_relaunched_and_reset(joined_pair):
     server, home = joined_pair
-    run(home, "weave network wait shop")
     addresses = [start(server, "db", ON_SHOP), start(home, "web", ON_SHOP)]
     name = report(home)["Router"]["Name"]
 

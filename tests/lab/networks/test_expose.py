@@ -6,7 +6,7 @@ import pytest
 
 from tests.lab.checks import assert_refused, ping, until, wait_for_ping
 from tests.lab.hosts import LabHost
-from tests.lab.operations import names, networks, report
+from tests.lab.operations import names, report
 
 TwoHosts = tuple[LabHost, LabHost]
 
@@ -131,7 +131,6 @@ def test_exposing_a_part_of_the_range_cuts_no_container_off(launched_pair: TwoHo
     """Containers inside and outside that part stay connected, also on an isolated network."""
     host1, host2 = launched_pair
     host1.run("weave network create works --subnet 10.32.0.0/16")
-    until(lambda: "works" in networks(host2), 20, "both hosts have the network")
     for host, number in ((host1, 1), (host2, 2)):
         host.run(f"docker run -tdi --name isolated --net=works --ip=10.32.{number}.5 busybox")
         run_attached(host, "shared", f"10.32.{number}.6/16")

@@ -181,8 +181,7 @@ def test_only_the_host_and_admitted_machines_get_in(lab, hosts):
     host1.run(f"tc qdisc del dev {shop} clsact; tc qdisc del dev {vault} clsact")
     for name, path in closed.items():
         until(partial(delivers, *path), 10, f"{name} is open")
-    host1.run("docker start weave")
-    until(lambda: host1.sh("weave status").status == 0, 60, "the router is ready")
+    host1.run("docker start weave && weave status")
     for path in admitted.values():
         wait_for_path(*path)
     assert list_open(closed) == []

@@ -22,7 +22,7 @@ from tests.lab.networks.hubs import (
     list_delivered,
     start_member,
 )
-from tests.lab.operations import launch_joined, list_problems, networks
+from tests.lab.operations import launch_joined, list_problems
 from tests.lab.queries import find_pid
 from tests.lab.remote_docker import has_no_helper
 from weave_cli.base.names import host_link
@@ -130,7 +130,6 @@ def check_names(one: LabHost, two: LabHost) -> None:
     """Network `edge` is not internal and sorts first, so Docker prefers it for containers on one host."""
     assert look_up(one, "web", "far.weave.local") == set()
     one.run("weave network create shop")
-    until(lambda: all("shop" in networks(host) for host in (one, two)), 30, "both hosts have the network")
     one.run("docker network connect shop web && docker network connect shop api")
     two.run("docker network connect shop far")
     wait_for_answer(one, "web", "far", *find_member(two, "far", "shop").addresses)

@@ -25,7 +25,7 @@ def test_a_member_goes_back_with_running_containers_and_upgrades_again(spare_hos
     home, server = spare_host, lab.host(2)
     install_release(home, "cd061dc1")
     run(server, "weave launch --encrypt --proxy=false && weave network create shop")
-    run(home, f"weave launch --join {server.run('weave invite -q')} && weave network wait shop")
+    run(home, f"weave launch --join {server.run('weave invite -q')}")
     addresses = [start(server, "db", ON_SHOP), start(home, "web", ON_SHOP)]
     for weave, name in ((OTHER, "downgraded"), ("weave", "upgraded")):
         run(home, f"{weave} relaunch")

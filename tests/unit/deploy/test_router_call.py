@@ -1,12 +1,17 @@
 from __future__ import annotations
 
+from contextlib import suppress
+from unittest.mock import Mock
+
 import pytest
 
 from tests.fakes.docker_engine import FakeEngine
 from weave_cli.base.errors import RouterError
 from weave_cli.base.settings import read_settings
 from weave_cli.deploy import router_call
-from weave_cli.deploy.router_call import call_router, explain_unreachable
+from weave_cli.deploy.router_call import RouterStoppedError, call_router, explain_unreachable
+from weave_cli.deploy.service_units import UNIT_HEADER
+from weave_cli.host.system import systemd
 from weave_cli.router_api.sync import RouterClient, RouterUnreachableError
 
 
@@ -59,3 +64,21 @@ def test_wait_for_a_starting_router_is_limited(engine: FakeEngine, monkeypatch: 
 
     with pytest.raises(RouterUnreachableError, match="unreachable"):
         call_router(call, read_settings({}))
+
+
+@pytest.mark.parametrize(
+    ("state", "restarts", "calls"),
+    [("active", 3, 2), ("activating", 0, 2), ("activating", 1, 1), ("inactive", 0, 1), ("failed", 0, 1)],
+)
+def test_service_is_waited_for_unless_it_is_stopped_or_crashing(
+    monkeypatch: pytest.MonkeyPatch, state: str, restarts: int, calls: int
+) -> None:
+    properties = {"ActiveState": state, "UnitFileState": "enabled", "NRestarts": str(restarts)}
+    monkeypatch.setattr(systemd, "read_unit", lambda _: UNIT_HEADER)
+    monkeypatch.setattr(systemd, "read_properties", lambda *_: properties)
+    refused = RouterUnreachableError("unreachable")
+    refused.__cause__ = ConnectionRefusedError()
+    call = Mock(side_effect=[refused, "response"])
+    with suppress(RouterStoppedError):
+        call_router(call, read_settings({}))
+    assert call.call_count == calls

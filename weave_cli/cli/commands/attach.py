@@ -43,11 +43,10 @@ def attach_command(
     """
     from weave_cli.attach.container import AttachOptions, OnFailure, attach
     from weave_cli.attach.hosts_file import parse_extra_host
-    from weave_cli.cli.commands.run_actions import explaining_early_exit
-    from weave_cli.cli.framework.session import docker_session
+    from weave_cli.cli.commands.run_actions import attaching_session, explaining_early_exit
 
     specs, container = split_container(arguments)
-    with docker_session() as (docker, settings, progress):
+    with attaching_session() as (docker, settings, progress):
         options = AttachOptions(
             rewrites_hosts=rewrite_hosts,
             extra_hosts=tuple(map(parse_extra_host, add_host)),
@@ -72,10 +71,10 @@ def detach_command(*, arguments: tuple[str, ...], dry_run: bool) -> None:
     """
     from weave_cli.attach.container import detach
     from weave_cli.cli.commands.dry_run import plan_detach
-    from weave_cli.cli.framework.session import docker_session
+    from weave_cli.cli.commands.run_actions import attaching_session
 
     specs, container = split_container(arguments)
-    with docker_session() as (docker, settings, progress):
+    with attaching_session() as (docker, settings, progress):
         if dry_run:
             print_dry_run(plan_detach(docker, settings, container, specs))
             return

@@ -32,7 +32,7 @@ from weave_cli.cli.framework.options import split_addresses_only
 from weave_cli.cli.framework.output_options import emit_addresses, print_dry_run
 from weave_cli.cli.framework.session import root_session
 from weave_cli.deploy.boot_guard import update_boot_guard
-from weave_cli.deploy.router_call import call_router, explain_unreachable, is_router_down
+from weave_cli.deploy.router_call import call_router, explain_unreachable, is_router_down, wait_for_router
 from weave_cli.deploy.stored_limit import refuse_if_limited
 from weave_cli.host.devices.bridge import announce_exposed, ensure_exposed, read_exposed, remove_exposed
 from weave_cli.host.firewall.facts import Exposure
@@ -62,6 +62,7 @@ def expose(
         )
     with root_session() as (settings, progress):
         refuse_if_limited(Use.EXPOSURE)
+        wait_for_router(settings)
         if network is not None:
             cidrs = expose_network(
                 settings, network, progress, allow_from=sources, wants_dns=dns is not False, fqdn=fqdn
@@ -87,6 +88,7 @@ def expose(
 def hide(*, arguments: tuple[str, ...], network: str | None, dry_run: bool) -> None:
     specs = _parse_addresses(arguments, network)
     with root_session() as (settings, progress):
+        wait_for_router(settings)
         if dry_run:
             print_dry_run(
                 plan_hide(settings, specs) if network is None else plan_hide_network(settings, network)

@@ -9,17 +9,29 @@ from weave_cli.attach.container import AttachOptions, OnFailure, attach
 from weave_cli.attach.dns import make_dns_arguments
 from weave_cli.attach.hosts_file import ExtraHost
 from weave_cli.base.interrupts import FINISHED, Interrupted, undoing, uninterruptible
+from weave_cli.base.settings import Settings
 from weave_cli.cli.commands.docker_command import docker_run
 from weave_cli.cli.framework.options import split_container
 from weave_cli.cli.framework.output_options import emit_container
 from weave_cli.cli.framework.session import docker_session
+from weave_cli.cli.output.progress import Progress
 from weave_cli.deploy import own_containers
+from weave_cli.deploy.router_call import wait_for_router
 from weave_cli.deploy.stored_limit import refuse_if_limited
 from weave_cli.engine import lookup
+from weave_cli.engine.client import Docker
 from weave_cli.engine.facts import NotRunningError
 from weave_cli.host.devices.guest import read_guest
 from weave_cli.host.netlink.netns import is_in_our_namespace
 from weave_cli.net.addresses import AddressSpec, Fixed, check_assignable
+
+
+@contextmanager
+def attaching_session() -> Iterator[tuple[Docker, Settings, Progress]]:
+    """Open a Docker session, and wait for a router that is just starting."""
+    with docker_session() as (docker, settings, progress):
+        wait_for_router(settings)
+        yield docker, settings, progress
 
 
 def run(
@@ -31,7 +43,7 @@ def run(
     no_rewrite_hosts: bool,
     no_multicast_route: bool,
 ) -> None:
-    with docker_session() as (docker, settings, progress):
+    with attaching_session() as (docker, settings, progress):
         refuse_if_limited()
         options = AttachOptions(
             rewrites_hosts=not no_rewrite_hosts,
@@ -50,7 +62,7 @@ def run(
 
 def start(*, arguments: tuple[str, ...]) -> None:
     specs, container = split_container(arguments)
-    with docker_session() as (docker, settings, progress):
+    with attaching_session() as (docker, settings, progress):
         refuse_if_limited()
         check_assignable(specs)
         container_id = lookup.get_container_id(docker, container)
@@ -70,7 +82,7 @@ def start(*, arguments: tuple[str, ...]) -> None:
 
 
 def restart(*, container: str) -> None:
-    with docker_session() as (docker, settings, progress):
+    with attaching_session() as (docker, settings, progress):
         pid = lookup.get_running(docker, container).pid
         cidrs = None if is_in_our_namespace(pid) else read_guest(pid)
         specs = tuple(map(Fixed, cidrs or ()))

@@ -41,6 +41,7 @@ from weave_cli.lifecycle.membership.join import advise_on_adding_hosts, summariz
 from weave_cli.lifecycle.notices import warn_about_unknown_networks
 from weave_cli.lifecycle.operations.supervisors import Services
 from weave_cli.lifecycle.operations.swarm_plugin import get_managed_id
+from weave_cli.lifecycle.readiness import wait_for_networks
 from weave_cli.lifecycle.session import Session
 from weave_cli.net.addresses import split_target
 from weave_cli.net.only_networks import parse_only_networks
@@ -69,6 +70,7 @@ def launch(options: LaunchOptions, *, only: Component | None = None, dry_run: bo
             print_dry_run(change.plan.list_actions())
             return
         ids = change.apply()
+        wait_for_networks(session, ids)
         settings = _read_config().router_settings(session.settings)
         warn_about_outdated(settings, session.reporter)
     text = f"{ids[only]}\n" if only else ""
@@ -92,6 +94,7 @@ def relaunch(options: LaunchOptions, *, recreate: Collection[Component], force: 
             print_dry_run(change.plan.list_actions())
             return
         ids = change.apply()
+        wait_for_networks(session, ids)
         settings = _read_config().router_settings(session.settings)
     _check_listed_networks(options, settings)
     emit_launched(router=ids.get("router"), plugin=ids.get("plugin"), proxy=ids.get("proxy"))
@@ -183,7 +186,7 @@ def install_service(*, uninstall: bool, dry_run: bool) -> None:
             check_systemd(session.client)
         change = prepare_services(session, as_services=not uninstall)
         if not dry_run:
-            change.apply()
+            wait_for_networks(session, change.apply())
             warn_about_outdated(change.session.settings, session.reporter)
             if not uninstall:
                 _explain_python(session)

@@ -18,6 +18,7 @@ from typing import Final
 from aiohttp import web
 from aiohttp.typedefs import Middleware
 
+from weave_cli.base.clock import read_steady
 from weave_cli.base.control_socket import TcpChanges
 from weave_cli.base.errors import HostError, WeaveError
 from weave_cli.base.host_port import parse_host_port
@@ -49,7 +50,7 @@ from weave_cli.router.http.pacing import ReaderPace
 from weave_cli.router.http.parameters import error_response, text_response
 from weave_cli.router.http.roles import RouterService
 from weave_cli.router.http.router_routes import RouterRoutes
-from weave_cli.router_api.endpoints import INSTANCE_HEADER
+from weave_cli.router_api.endpoints import IF_READY_HEADER, INSTANCE_HEADER
 from weave_cli.router_api.error_reasons import ERROR_HEADER, Reason, RequestRefusedError, format_error_header
 
 log = logging.getLogger(__name__)
@@ -58,6 +59,8 @@ _BACKLOG: Final = 128
 _SHUTDOWN_TIMEOUT_S: Final = 0.5
 _KEEPALIVE_S: Final = 75.0
 _ROOT_KEEPALIVE_S: Final = 3600.0
+#: A start that takes longer waits for something else, such as an address, and commands must show that.
+_START_S: Final = 15.0
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
@@ -78,6 +81,7 @@ def make_application(
     if is_read_only:
         application.add_routes(RouterRoutes(router, clients).read_only_routes())
         return application
+    application.middlewares.append(_defer_while_starting(router))
     application.add_routes(RouterRoutes(router, clients).routes())
     application.add_routes(clients.routes())
     application.on_shutdown.append(clients.on_shutdown)
@@ -118,6 +122,19 @@ async def _map_errors(request: web.Request, handler: Handler) -> web.StreamRespo
     if response.status >= 400:
         response.headers.setdefault(ERROR_HEADER, format_error_header(Reason.OTHER))
     return response
+
+
+def _defer_while_starting(router: RouterService) -> Middleware:
+    """Make commands repeat their requests until the router is ready. The daemons are served at once."""
+    deadline = read_steady() + _START_S
+
+    @web.middleware
+    async def defer(request: web.Request, handler: Handler) -> web.StreamResponse:
+        if IF_READY_HEADER in request.headers and not router.is_ready and read_steady() < deadline:
+            return web.Response(status=503, headers={IF_READY_HEADER: "false"})
+        return await handler(request)
+
+    return defer
 
 
 def _guard(policy: AccessPolicy, refusals: RefusalLog) -> Middleware:

@@ -19,6 +19,7 @@ from weave_cli.base.errors import RouterError
 from weave_cli.base.settings import read_settings
 from weave_cli.cli import root, versions
 from weave_cli.cli.commands import expose_actions as expose
+from weave_cli.cli.commands import run_actions
 from weave_cli.cli.commands.ps_actions import AttachedInterface
 from weave_cli.cli.framework import session
 from weave_cli.cli.launch import actions as launch
@@ -53,8 +54,7 @@ def api(api: CannedRouterApi, monkeypatch: pytest.MonkeyPatch, report: dict[str,
 @pytest.fixture
 def host(monkeypatch: pytest.MonkeyPatch) -> None:
     """A host on which every change succeeds."""
-    for user in ("commands.run_actions", "framework.remote"):  # if imported later, they would keep the fakes
-        import_module(f"weave_cli.cli.{user}")
+    import_module("weave_cli.cli.framework.remote")  # if imported later, it would keep the fakes
 
     @contextmanager
     def any_docker_session() -> Iterator[tuple[Any, Any, Any]]:
@@ -62,10 +62,11 @@ def host(monkeypatch: pytest.MonkeyPatch) -> None:
 
     @contextmanager
     def root_session() -> Iterator[tuple[Any, Any]]:
-        yield None, None
+        yield read_settings({}), None
 
     for module, name in (
         (session, "docker_session"),
+        (run_actions, "docker_session"),
         (launch, "exclusive_session"),
     ):
         monkeypatch.setattr(module, name, any_docker_session)

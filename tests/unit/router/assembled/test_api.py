@@ -8,10 +8,12 @@ import pytest
 from tests.unit.router.assembled.hosts import ApiError, find_devices, request, settle
 from weave_cli.base.errors import HostError, RouterError
 from weave_cli.base.names import TEST_DEVICE
+from weave_cli.base.settings import read_settings
+from weave_cli.deploy.router_call import call_router
 from weave_cli.net.addresses import parse_cidr
-from weave_cli.router.http import access, subsystem
+from weave_cli.router.http import access, server, subsystem
 from weave_cli.router_api.network_calls import accept_network
-from weave_cli.router_api.sync import RouterClient
+from weave_cli.router_api.sync import RouterClient, RouterStartingError
 
 
 async def test_only_the_control_socket_accepts_changes_and_all_listeners_share_their_clients(
@@ -113,3 +115,25 @@ async def test_responder_serves_a_connectivity_test_until_the_router_stops(mesh)
     assert not other.kernel.networks and other.kernel.is_listening_on(TEST_DEVICE)
     await other.stop()
     assert not other.kernel.is_listening_on(TEST_DEVICE)
+
+
+async def test_a_command_waits_until_the_router_is_ready(mesh):
+    (host,) = mesh.add_hosts(1)
+    host.may_finish_start.clear()
+    await host.start()
+    with pytest.raises(RouterStartingError):
+        await asyncio.to_thread(RouterClient(host.api, if_ready=True).read_report)
+    settings = read_settings({"WEAVE_HTTP_ADDR": host.api})
+    reading = asyncio.create_task(asyncio.to_thread(call_router, RouterClient.read_report, settings))
+    assert not (await asyncio.to_thread(RouterClient(host.api).read_report))["Ready"]
+    await host.finish_start()
+    assert (await reading)["Ready"]
+
+
+async def test_a_command_sees_a_router_whose_start_takes_long(mesh, monkeypatch):
+    monkeypatch.setattr(server, "_START_S", 0)
+    (host,) = mesh.add_hosts(1)
+    host.may_finish_start.clear()
+    await host.start()
+    assert not (await asyncio.to_thread(RouterClient(host.api, if_ready=True).read_report))["Ready"]
+    await host.finish_start()
