@@ -19,7 +19,7 @@ from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.system.host_resolver import list_search_domains
 from weave_cli.net.search_domains import make_search_list
 from weave_cli.router_api.endpoints import get_dns_listener
-from weave_cli.router_api.sync import RouterClient, RouterUnreachableError
+from weave_cli.router_api.sync import RouterClient, RouterHangsError, RouterUnreachableError
 
 #: The kernel's limit.
 _MAX_HOSTNAME_LENGTH: Final = 64
@@ -96,8 +96,8 @@ def find_domain(settings: Settings, *, waits: bool = False) -> str | None:
     """
     try:
         return RouterClient(settings.http_address, if_ready=waits).find_domain()
-    except RouterUnreachableError:
-        if not waits:
+    except RouterUnreachableError as error:
+        if not waits or isinstance(error, RouterHangsError):
             return DEFAULT_DOMAIN
     from weave_cli.deploy.router_call import wait_for_router  # loads the Docker SDK
 

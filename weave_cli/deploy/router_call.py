@@ -16,7 +16,7 @@ from weave_cli.deploy.service_units import ROUTER_UNIT
 from weave_cli.deploy.services import are_installed, find_service
 from weave_cli.deploy.start_advice import read_start_advice
 from weave_cli.engine import lookup
-from weave_cli.engine.facts import RESUMER
+from weave_cli.engine.facts import RESUMER, OurContainer
 from weave_cli.router_api.sync import (
     RESPONSE_TIMEOUT_S,
     STATUS_TIMEOUT_S,
@@ -68,15 +68,21 @@ def _wait_if_starting(error: RouterUnreachableError, settings: Settings, deadlin
         return True
     if not isinstance(error.__cause__, ConnectionRefusedError):
         return False
-    try:
-        if service := find_service(settings.router_container):
-            return service.is_running or (service.status == "restarting" and not service.restart_count)
+    if (router := find_service(settings.router_container)) is None:
         resumers = {"label": f"{COMPONENT_LABEL}={RESUMER}"}
-        while read_steady() < deadline and lookup.list_container_rows(settings, filters=resumers):
-            time.sleep(_POLL_S)
-        return not is_router_down(settings)
-    except DockerError:
+        with suppress(DockerError):
+            while read_steady() < deadline and lookup.list_container_rows(settings, filters=resumers):
+                time.sleep(_POLL_S)
+            router = lookup.find_our_container(settings, settings.router_container)
+    if router is None or not router.is_ours or _has_other_port(router, settings.http_address):
         return False
+    is_activating = router.is_service and router.status == "restarting" and not router.restart_count
+    return router.is_running or is_activating
+
+
+def _has_other_port(router: OurContainer, http_address: str) -> bool:
+    port = http_address.rpartition(":")[2]
+    return any(word.startswith("--http-addr=") and not word.endswith(f":{port}") for word in router.command)
 
 
 def is_router_down(settings: Settings) -> bool:

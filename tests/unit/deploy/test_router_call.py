@@ -82,3 +82,11 @@ def test_service_is_waited_for_unless_it_is_stopped_or_crashing(
     with suppress(RouterStoppedError):
         call_router(call, read_settings({}))
     assert call.call_count == calls
+
+
+def test_router_with_another_port_is_not_waited_for(engine: FakeEngine) -> None:
+    engine.add_ours("weave", command=("--http-addr=127.0.0.1:7000",))
+    refused = RouterUnreachableError("unreachable")
+    refused.__cause__ = ConnectionRefusedError()
+    with pytest.raises(RouterUnreachableError):
+        call_router(Mock(side_effect=[refused, "response"]), read_settings({}))
