@@ -114,6 +114,8 @@ class Backup:
                 with suppress(OSError):
                     copy.unlink()
             message = f"cannot update the backup of {name}: {error}"
+            if isinstance(error, FileNotFoundError):  # a mount does not follow a directory that is replaced
+                message += "; restart the router"
             if self._errors.get(name) != message:
                 log.warning("%s", message)
             self._errors[name] = message

@@ -27,7 +27,8 @@ _HOST_STATE: Final = "\n".join(
         # The devices of another test's network may disappear at any time.
         "ls /sys/class/net | grep -vE '^weave(br|vx|tp)-'",
         "nsenter -n -t $BOX_PID ip -4 -br address; cat /proc/$BOX_PID/root/etc/hosts",
-        "find /var/lib/weave-config -type f -exec sha256sum {} +",
+        # The router's backup lags behind earlier changes.
+        "find /var/lib/weave-config -type f ! -name '*weave.db*' ! -name '*share.json*' -exec sha256sum {} +",
     ]
 )
 

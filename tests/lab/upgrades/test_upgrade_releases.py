@@ -127,7 +127,6 @@ def test_hosts_of_earlier_releases_keep_their_options_and_data(spare_host, commi
     run(host, f"{variables} weave {launch}")
     expected = read_effective(host)
     run(host, "weave reset && weave launch-router && docker rm -f weave && docker volume rm weavedb")
-    host.run("rm /var/lib/weave-config/discovery/*")  # the backup, which the earlier release would not update
     install_release(host, commit)
     run(host, f"{variables} {OTHER} {launch}")
     kept, name = start(host, "kept", "--net=foo"), report(host)["Router"]["Name"]

@@ -47,7 +47,7 @@ def test_a_member_without_its_volume_keeps_its_secret(launched):
 
 
 def test_an_ordinary_relaunch_restores_nothing(launched):
-    launched.relaunch(force=True)
+    launched.relaunch(nickname="other")
     assert "restoring" not in launched.notices and list_backup() == _FILES
 
 
