@@ -58,7 +58,11 @@ def test_nat(underlay: Underlay, backend: str) -> None:
     backend6 = for_ipv6(backend)
     assert _list_faults(host) == []
     shell(host, f"{backend} -t nat -F POSTROUTING; {backend6} -t nat -F POSTROUTING")
-    for rule in ("-s 172.17.0.0/16 ! -o docker0", "-o docker_gwbridge -m addrtype --src-type LOCAL"):
+    for rule in (
+        "-s 172.17.0.0/16 ! -o docker0",
+        "-o docker_gwbridge -m addrtype --src-type LOCAL",
+        "-s 172.18.0.2 -d 172.18.0.2 -p tcp --dport 80",  # of a port that was published after the flush
+    ):
         shell(host, f"{backend} -t nat -A POSTROUTING {rule} -j MASQUERADE")
     assert _list_faults(host) == ["nat", "nat6"]
 
@@ -67,7 +71,7 @@ def test_nat(underlay: Underlay, backend: str) -> None:
     assert _list_faults(host, Options={"com.docker.network.bridge.gateway_mode_ipv6": "routed"}) == ["nat"]
     shell(host, f"{backend6} -t nat -X DOCKER")
     assert _list_faults(host) == ["nat"], "Docker runs with ip6tables off"
-    shell(host, f"{backend} -t nat -A POSTROUTING -s 172.16.0.0/12 -o eth0 -j SNAT --to-source 192.0.2.1")
+    shell(host, f"{backend} -t nat -A POSTROUTING -s 172.16.0.0/12 ! -d 10.0.0.0/8 -o eth0 -j SNAT --to-source 192.0.2.1")
     assert _list_faults(host) == [], "the operator has a rule of their own"
 
 

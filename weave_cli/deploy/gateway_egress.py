@@ -23,10 +23,10 @@ from weave_cli.host.firewall.rules import NAT
 from weave_cli.host.system.sysctls import find_disabled_forwarding, has_ipv6_default_route
 from weave_cli.router_api.report.plugin_problems import EgressFault
 
-#: Docker's rule, or an operator's that replaces it. With its userland proxy off, Docker also has a rule for
-#: the host's own connections, which does not help containers.
+#: Docker's rule, or an operator's that replaces it. Docker also has rules for the host's own connections
+#: and for single destinations, which give containers no way out.
 _TRANSLATES: Final = re.compile(
-    r"-A POSTROUTING\S* (-s (?P<source>\S+) )?(?!.*--src-type LOCAL).*-j (MASQUERADE|SNAT)\b"
+    r"-A POSTROUTING\S*(?!.*(--src-type LOCAL|(?<!!) -d ))( -s (?P<source>\S+/\d+))? .*-j (MASQUERADE|SNAT)\b"
 )
 
 
