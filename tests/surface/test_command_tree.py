@@ -162,6 +162,8 @@ def test_completions_are_current(shell: str, capsys: pytest.CaptureFixture[str])
 def test_fast_commands_import_no_slow_modules(arguments: list[str]) -> None:
     is_offline = "--help" in arguments or arguments == ["bogus"]
     slow = set(_HEAVY) - (set() if is_offline else {"docker", "requests", "urllib3", "http.server"})
+    if arguments[0] == "dns-lookup":
+        slow.remove("dns")
     code = (
         "import sys\n"
         "from weave_cli.cli.root import run\n"

@@ -14,6 +14,7 @@ from tests.fakes.router_http import serving
 _HEAVY = (
     "aiohttp",
     "click",
+    "dns",
     "docker",
     "jeepney",
     "prometheus_client",

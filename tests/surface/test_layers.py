@@ -73,7 +73,7 @@ LIBRARIES: Mapping[str, tuple[str, ...]] = {
         "weave_cli.engine.ssh_transport",
     ),
     "aiohttp": ("weave_cli.router.http", "weave_cli.plugin.server", "weave_cli.router_api.aio"),
-    "dns": (),
+    "dns": ("weave_cli.net.mdns", "weave_cli.router_api.dns_client"),
     "prometheus_client": ("weave_cli.router.http.metrics",),
     "nacl": (
         "weave_cli.net.host_keys",

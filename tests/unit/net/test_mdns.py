@@ -20,3 +20,9 @@ def test_known_answers_in_a_query_are_ignored():
 
 def test_a_loop_of_pointers_ends():
     assert parse_addresses(make_response()[:12] + b"\xc0\x0c", "pi1.local") == []
+
+
+def test_a_record_with_the_cache_flush_bit_counts():
+    """Avahi sets the bit in all of its addresses."""
+    response = make_response(("pi1.local.", 120, "A", "192.0.2.1"))
+    assert parse_addresses(response[:-12] + b"\x80" + response[-11:], "pi1.local") == ["192.0.2.1"]

@@ -1,5 +1,3 @@
-"""The DNS client, checked against dnspython's encoder and decoder."""
-
 from __future__ import annotations
 
 import random
@@ -122,7 +120,6 @@ def test_truncated_response_is_fetched_over_tcp(monkeypatch: pytest.MonkeyPatch,
             return truncated.to_wire()
         return _response(query, *_ADDRESSES).to_wire()
 
-    monkeypatch.setattr("os.urandom", lambda count: bytes([7]) * count)
     with _serving(respond, monkeypatch):
         assert sorted(resolve_addresses("web", "127.0.0.1", timeout_s=5)) == sorted(_ADDRESSES)
 

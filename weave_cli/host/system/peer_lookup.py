@@ -9,7 +9,9 @@ from __future__ import annotations
 
 import errno
 import socket
+from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from weave_cli.base.clock import read_steady
@@ -17,7 +19,6 @@ from weave_cli.base.names import BRIDGE
 from weave_cli.host.netlink.ip_sockets import resolve_host
 from weave_cli.host.system.avahi import is_mdns_name, resolve_with_avahi
 from weave_cli.host.system.own_addresses import is_behind_weave, list_external_ipv4
-from weave_cli.net.mdns import encode_query, parse_addresses
 
 _GROUP: Final = "224.0.0.251"
 _PORT: Final = 5353
@@ -52,6 +53,8 @@ def _without_overlay(addresses: list[str]) -> list[str]:
 
 
 def _query_lan(name: str) -> list[str]:
+    from weave_cli.net import mdns  # few routers need dnspython, which costs 2 MB
+
     with suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sock:
         # Queries from this port get multicast responses, which the firewall already admits for Avahi. Bound
         # to the group, the socket takes no unicast packets away from Avahi.
@@ -63,17 +66,17 @@ def _query_lan(name: str) -> list[str]:
             for source in list_external_ipv4():
                 with suppress(OSError):  # the interface is down
                     sock.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, socket.inet_aton(source))
-                    sock.sendto(encode_query(name), (_GROUP, _PORT))
-            if addresses := _receive_addresses(sock, name):
+                    sock.sendto(mdns.encode_query(name), (_GROUP, _PORT))
+            if addresses := _receive_addresses(sock, partial(mdns.parse_addresses, name=name)):
                 return addresses
     return []
 
 
-def _receive_addresses(sock: socket.socket, name: str) -> list[str]:
+def _receive_addresses(sock: socket.socket, parse: Callable[[bytes], list[str]]) -> list[str]:
     deadline = read_steady() + _RETRY_S
     with suppress(TimeoutError):
         while (remaining_s := deadline - read_steady()) > 0:
             sock.settimeout(remaining_s)
-            if addresses := _without_overlay(parse_addresses(sock.recv(_MAX_MESSAGE), name)):
+            if addresses := _without_overlay(parse(sock.recv(_MAX_MESSAGE))):
                 return addresses
     return []
