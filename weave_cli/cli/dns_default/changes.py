@@ -15,6 +15,7 @@ from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.base.reporter import Reporter
 from weave_cli.cli.dns_default import daemon_json, files, resolver_options
 from weave_cli.cli.dns_default.state import DockerDns
+from weave_cli.host.system.identity import read_boot_id
 from weave_cli.host.system.replaced_servers import find_replacement, is_usable, select_usable
 
 #: Resolvers read three `nameserver` lines, and weaveDNS takes one.
@@ -128,7 +129,7 @@ def plan_enable(
         former=former,
         was_missing=state.text is None or (record is not None and record.was_missing),
         chosen=chosen,
-        boot_id=files.read_boot_id(),
+        boot_id=read_boot_id(),
         uptime_s=files.read_uptime(),
         options=options,
         upstream=upstream,

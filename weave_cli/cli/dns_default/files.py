@@ -41,10 +41,6 @@ class Record(NamedTuple):
     """The servers in `former` were only fallbacks, which the user had listed after weaveDNS."""
 
 
-def read_boot_id() -> str:
-    return on_host("/proc/sys/kernel/random/boot_id").read_text().strip()
-
-
 def read_uptime() -> float:
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 

@@ -8,6 +8,7 @@ from typing import NamedTuple
 from weave_cli.base.settings import Settings
 from weave_cli.cli.dns_default import daemon_json, files, resolver_options
 from weave_cli.cli.framework.arguments import list_option_values
+from weave_cli.host.system.identity import read_boot_id
 from weave_cli.host.system.unix_sockets import Server, find_server
 
 
@@ -49,7 +50,7 @@ class DockerDns(NamedTuple):
     @property
     def needs_restart(self) -> bool:
         """Whether dockerd was started before `enable` changed the file. It does not reload this setting."""
-        if self.record is None or self.dockerd is None or self.record.boot_id != files.read_boot_id():
+        if self.record is None or self.dockerd is None or self.record.boot_id != read_boot_id():
             return False
         return files.read_uptime() - self.dockerd.age_s < self.record.uptime_s
 

@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -48,9 +47,17 @@ def list_resolver_options() -> list[str]:
     ]
 
 
+def parse_resolv_conf(text: str) -> Iterator[tuple[str, list[str]]]:
+    """Yield the keyword and the values of each line that has both."""
+    for line in text.splitlines():
+        words = line.partition("#")[0].partition(";")[0].split()
+        if len(words) > 1:
+            yield words[0], words[1:]
+
+
 def _read_docker_domains() -> list[Json]:
     with suppress(ValueError):
-        return Json.parse(_read_text(_DAEMON_JSON))["dns-search"].elements()
+        return Json.parse(_read(_DAEMON_JSON))["dns-search"].elements()
     return []
 
 
@@ -59,18 +66,14 @@ def _list_servers(path: str) -> list[str]:
 
 
 def _read_lines(path: str) -> Iterator[tuple[str, list[str]]]:
-    for line in _read_text(path).splitlines():
-        words = line.partition("#")[0].partition(";")[0].split()
-        if len(words) > 1:
-            yield words[0], words[1:]
+    return parse_resolv_conf(_read(path).decode("utf-8-sig", "replace"))
 
 
-def _read_text(path: str) -> str:
-    """Return the text of a host file; empty if it cannot be read."""
+def _read(path: str) -> bytes:
+    """Return the content of a host file; empty if it cannot be read."""
     # The plugin's container, which runs commands for remote users, has /etc and /run as mounts.
     root = str(HOST_FILES) if (HOST_FILES / "run").is_dir() else host_root() or "/"
     try:
-        data = read_small_file(Path(root, follow_links(path, root).lstrip("/")))
+        return read_small_file(Path(root, follow_links(path, root).lstrip("/")))
     except OSError:
-        return ""
-    return data.decode(json.detect_encoding(data), "replace")
+        return b""

@@ -73,6 +73,8 @@ def host(
     host.write("/etc/resolv.conf", "nameserver 192.0.2.53\n")
     host.write("/proc/sys/kernel/random/boot_id", "first\n")
     host.config.parent.mkdir()
+    boot_id = resolver_root / "proc/sys/kernel/random/boot_id"
+    monkeypatch.setattr("weave_cli.host.system.identity._BOOT_ID", boot_id)
     monkeypatch.setattr("weave_cli.base.host_files.host_root", lambda: str(resolver_root))
     monkeypatch.setattr("weave_cli.cli.dns_default.actions.host_lock", nullcontext)
     monkeypatch.setattr("weave_cli.cli.dns_default.actions.root_session", session)

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import ipaddress
 import logging
-import re
 import socket
 import threading
 from collections.abc import Callable, Sequence
 from typing import Final
 
 from weave_cli.base.clock import read_steady
+from weave_cli.host.system.host_resolver import parse_resolv_conf
 from weave_cli.host.system.replaced_servers import REWRITE_S
 
 log = logging.getLogger(__name__)
@@ -20,8 +20,6 @@ CHECK_INTERVAL_S: Final = 1.0
 
 #: The default if resolv.conf lists no server; see resolv.conf(5).
 _LOCAL_SERVER: Final = "127.0.0.1"
-
-_COMMENT: Final = re.compile(r"[#;].*")
 
 
 class ResolvConf:
@@ -94,12 +92,8 @@ class ResolvConf:
 
 def parse_nameservers(text: str) -> list[str]:
     """The unique IPv4 and IPv6 name servers of a resolv.conf; lines without a valid address are skipped."""
-    servers: dict[str, None] = {}
-    for line in text.splitlines():
-        match _COMMENT.sub("", line).split():
-            case ["nameserver", text_address, *_] if address := _parse_address(text_address):
-                servers[address] = None
-    return list(servers)
+    listed = (values[0] for keyword, values in parse_resolv_conf(text) if keyword == "nameserver")
+    return list(dict.fromkeys(filter(None, map(_parse_address, listed))))
 
 
 def _parse_address(text_address: str) -> str | None:
