@@ -79,6 +79,27 @@ def test_search_domains_of_docker_replace_those_of_the_host(
     assert text.split()[1:] == ["--dns-search=weave.local.", f"--dns-search={last}"]
 
 
+@pytest.mark.parametrize(
+    ("command", "last"),
+    [
+        ("/usr/bin/dockerd --config-file /etc/other.json", "other"),
+        ("dockerd --config-file=/etc/empty.json --dns-search flag", "flag"),
+        ("sleep --config-file /etc/other.json", "docker"),  # the PID was reused
+    ],
+)
+def test_search_domains_follow_the_command_line_of_dockerd(command, last, resolver_root):
+    for path, text in {
+        "etc/docker/daemon.json": '{"dns-search": ["docker"]}',
+        "etc/other.json": '{"dns-search": ["other"]}',
+        "run/docker.pid": "17",
+        "proc/17/cmdline": command.replace(" ", "\0") + "\0",
+    }.items():
+        (resolver_root / path).parent.mkdir(parents=True, exist_ok=True)
+        (resolver_root / path).write_text(text)
+    text = make_dns_arguments([], _settings("127.0.0.1:9"), FakeReporter())
+    assert text.split()[1:] == ["--dns-search=weave.local.", f"--dns-search={last}"]
+
+
 def test_too_long_hostname_is_left_out_with_a_notice() -> None:
     reporter = FakeReporter()
     with serving({"GET /domain": (200, "weave.local.")}) as api:

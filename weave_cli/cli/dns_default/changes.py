@@ -105,7 +105,7 @@ def plan_enable(
             f" Or give up forwarding to them, with: {' '.join(f'--dns={server}' for server in servers)}",
         )
     text = resolver_options.remove_options(state.text or "", record)
-    options = resolver_options.choose_options(text, state.list_flags("--dns-opt"), host_options)
+    options = resolver_options.choose_options(text, state.option_flags, host_options)
     text = resolver_options.set_options(daemon_json.set_value(text, "dns", json.dumps(servers)), options)
     upstream = tuple(list_replaced(state, address))
     if daemon_json.parse(text) == daemon_json.parse(state.text or ""):

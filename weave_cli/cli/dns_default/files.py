@@ -8,13 +8,14 @@ from typing import Final, NamedTuple
 
 from weave_cli.base.atomic_files import rewrite_file
 from weave_cli.base.directories import make_directory
+from weave_cli.base.docker_service import PACKAGE
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host, read_small_file, real_host_path
 from weave_cli.base.json_values import Json, describe_error
 from weave_cli.cli.dns_default import daemon_json
 from weave_cli.host.system.replaced_servers import DNS_DEFAULT_RECORD
 
-DAEMON_JSON: Final = "/etc/docker/daemon.json"
+DAEMON_JSON: Final = PACKAGE.config_file
 RECORD: Final = DNS_DEFAULT_RECORD
 
 

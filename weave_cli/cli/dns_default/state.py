@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import os
 from typing import NamedTuple
 
 from weave_cli.base.settings import Settings
 from weave_cli.cli.dns_default import daemon_json, files, resolver_options
-from weave_cli.cli.framework.arguments import list_option_values
+from weave_cli.host.system.dockerd import CommandLine, parse_command_line
 from weave_cli.host.system.identity import read_boot_id
 from weave_cli.host.system.unix_sockets import Server, find_server
 
@@ -20,6 +19,8 @@ class DockerDns(NamedTuple):
     """The text of Docker's configuration file; None if it is missing."""
     flags: list[str]
     """The values of `--dns` on dockerd's command line."""
+    option_flags: list[str]
+    """Those of `--dns-opt`."""
     record: files.Record | None
     dockerd: Server | None
     """The dockerd process; None if it is not running, or its process is not visible."""
@@ -36,11 +37,7 @@ class DockerDns(NamedTuple):
     @property
     def options(self) -> list[str]:
         """Docker's own resolver options, which replace the host's."""
-        return self.list_flags("--dns-opt") or resolver_options.read_options(self.text or "")
-
-    def list_flags(self, option: str) -> list[str]:
-        """Return the values of an option on dockerd's command line."""
-        return list(list_option_values(self.dockerd.arguments, option)) if self.dockerd else []
+        return self.option_flags or resolver_options.read_options(self.text or "")
 
     def find_weave_dns(self, current: str | None) -> str | None:
         """Return the first server if it is weaveDNS, at its `current` address or the one that was written."""
@@ -60,18 +57,18 @@ def read_docker_dns(settings: Settings) -> DockerDns:
 
     Raises HostError if a file is unreadable or invalid.
     """
-    server = find_server(settings.docker_socket)
-    is_dockerd = server is not None and os.path.basename(server.arguments[0]).startswith("dockerd")
-    return derive_docker_dns(server if is_dockerd else None)
+    return derive_docker_dns(find_server(settings.docker_socket))
 
 
-def derive_docker_dns(dockerd: Server | None) -> DockerDns:
+def derive_docker_dns(server: Server | None) -> DockerDns:
     record = files.read_record()
-    file = record.file if record else files.DAEMON_JSON
-    flags = []
-    if dockerd is not None:
-        paths = [files.DAEMON_JSON, *list_option_values(dockerd.arguments, "--config-file")]
-        file = os.path.join(dockerd.directory, paths[-1])
-        values = list_option_values(dockerd.arguments, "--dns")
-        flags = [server for value in values for server in value.split(",")]
-    return DockerDns(file=file, text=files.read_config(file), flags=flags, record=record, dockerd=dockerd)
+    found = parse_command_line(server.arguments, server.directory) if server else None
+    line = found or (CommandLine(config_file=record.file) if record else CommandLine())
+    return DockerDns(
+        file=line.config_file,
+        text=files.read_config(line.config_file),
+        flags=line.flags.get("dns", []),
+        option_flags=line.flags.get("dns-opts", []),
+        record=record,
+        dockerd=server if found else None,
+    )

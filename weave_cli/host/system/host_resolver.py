@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -13,9 +14,10 @@ from typing import Final
 from weave_cli.base.host_files import HOST_FILES, follow_links, read_small_file
 from weave_cli.base.json_values import Json
 from weave_cli.base.settings import host_root
+from weave_cli.host.system.dockerd import CommandLine, parse_command_line, parse_config
 
 _RESOLV_CONF: Final = "/etc/resolv.conf"
-_DAEMON_JSON: Final = "/etc/docker/daemon.json"
+_DOCKERD_PID: Final = "/run/docker.pid"
 
 #: Files in which local caches list the servers that they forward to.
 _UPSTREAM_FILES: Final = ("/run/systemd/resolve/resolv.conf", "/run/NetworkManager/no-stub-resolv.conf")
@@ -56,8 +58,12 @@ def parse_resolv_conf(text: str) -> Iterator[tuple[str, list[str]]]:
 
 
 def _read_docker_domains() -> list[Json]:
+    # Only root can find the process behind Docker's socket, but everyone can read these two files.
+    process = f"/proc/{os.fsdecode(_read(_DOCKERD_PID)).strip()}"
+    arguments = os.fsdecode(_read(f"{process}/cmdline")).split("\0")
+    dockerd = parse_command_line(arguments, f"{process}/cwd") or CommandLine()
     with suppress(ValueError):
-        return Json.parse(_read(_DAEMON_JSON))["dns-search"].elements()
+        return Json({**parse_config(_read(dockerd.config_file)), **dockerd.flags})["dns-search"].elements()
     return []
 
 

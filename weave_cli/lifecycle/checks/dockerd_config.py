@@ -14,15 +14,13 @@ from urllib.parse import urlsplit
 from weave_cli.base.docker_service import RESTART_COST
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host, read_small_file
-from weave_cli.base.json_values import Json
 from weave_cli.base.settings import Settings
+from weave_cli.host.system.dockerd import parse_command_line, parse_config
 from weave_cli.host.system.unix_sockets import Server, find_server
 
-_CONFIGURATION: Final = "/etc/docker/daemon.json"
 #: Option of dockerd -> the file's name in its certificate directory.
 CERTIFICATE_FILES: Final = {"tlscacert": "ca.pem", "tlscert": "cert.pem", "tlskey": "key.pem"}
 _SWITCHES: Final = ("tls", "tlsverify")
-_TRUE: Final = ("1", "t", "true")  # as in Go's strconv.ParseBool
 #: Tolerance for a file that was written right before dockerd started.
 _CLOCK_SLACK_S: Final = 2.0
 _OPTIONS: Final = "-H for the address, and --tls or --tlsverify with their files, or --no-detect-tls."
@@ -44,21 +42,26 @@ class DockerdConfig(NamedTuple):
 def read_dockerd_config(settings: Settings) -> DockerdConfig:
     """Read the configuration of the process behind Docker's socket. Raises HostError if it is unknown."""
     server = find_server(settings.docker_socket)
-    program = server.arguments[0].rpartition("/")[2] if server else ""
-    if server is None or program != "dockerd":
-        process = f"{program!r} (pid {server.pid})" if server else "an unknown process"
+    config = derive_config(server) if server else None
+    if config is None:
+        process = "an unknown process"
+        if server:
+            process = f"{os.path.basename(server.arguments[0])!r} (pid {server.pid})"
         raise HostError(
             f"cannot determine how Docker protects its TCP ports: {process} listens on"
             f" {settings.docker_socket}, not dockerd",
             hint=_HINT,
         )
-    return derive_config(server)
+    return config
 
 
-def derive_config(server: Server) -> DockerdConfig:
-    """Interpret options as dockerd does. Raises HostError if the result is uncertain."""
-    arguments = _parse_arguments(server.arguments[1:])
-    configured = _read_configuration(arguments.get("config-file") or _CONFIGURATION, server)
+def derive_config(server: Server) -> DockerdConfig | None:
+    """Interpret options as dockerd does; None for another program. Raises HostError if it is uncertain."""
+    dockerd = parse_command_line(server.arguments, server.directory)
+    if dockerd is None:
+        return None
+    arguments = dockerd.flags
+    configured = _read_configuration(dockerd.config_file, server)
     has_tls, verifies = _derive_tls(arguments, configured, server.environment)
     # dockerd uses its default directory only if the command line or the environment enables TLS.
     uses_defaults = any(map(arguments.get, _SWITCHES)) or bool(server.environment.get("DOCKER_TLS_VERIFY"))
@@ -73,7 +76,7 @@ def derive_config(server: Server) -> DockerdConfig:
         has_tls=has_tls,
         verifies=verifies,
         files={option: path and os.path.join(server.directory, path) for option, path in files.items()},
-        addresses=tuple(_read_addresses([*arguments["hosts"], *(configured.get("hosts") or ())])),
+        addresses=tuple(_read_addresses([*arguments.get("hosts", ()), *(configured.get("hosts") or ())])),
     )
 
 
@@ -96,31 +99,11 @@ def _derive_tls(
     return has_tls, has_tls
 
 
-def _parse_arguments(arguments: Sequence[str]) -> dict[str, Any]:
-    """Parse the options of dockerd that matter here; `hosts` is always present."""
-    options: dict[str, Any] = {"hosts": []}
-    rest = iter(arguments)
-    for argument in rest:
-        if argument.startswith("-H"):
-            argument = f"--host={argument[2:].removeprefix('=')}" if argument != "-H" else "--host"
-        if not argument.startswith("--"):
-            continue
-        option, equals, value = argument[2:].partition("=")
-        if option in _SWITCHES:
-            options[option] = not equals or value.lower() in _TRUE
-        elif option == "host":
-            options["hosts"].append(value if equals else next(rest, ""))
-        elif option in CERTIFICATE_FILES or option == "config-file":
-            options[option] = value if equals else next(rest, "")
-    return options
-
-
 def _read_configuration(path: str, server: Server) -> Mapping[str, Any]:
     """Read daemon.json; empty if it does not exist."""
-    file = on_host(os.path.join(server.directory, path))
+    file = on_host(path)
     try:
-        data = read_small_file(file)
-        configured = Json.parse(data) if data.strip() else Json({})
+        configured = parse_config(read_small_file(file))
         changed_at = file.stat().st_ctime
     except FileNotFoundError:
         return {}
@@ -134,7 +117,7 @@ def _read_configuration(path: str, server: Server) -> Mapping[str, Any]:
             f"{path} was changed after Docker had started, so its TCP ports may be protected differently",
             hint=f"{_HINT}\n{RESTART_COST}. To accept that instead, restart Docker.",
         )
-    return configured.read_or(Json.fields, {})
+    return configured
 
 
 def _read_addresses(hosts: Sequence[str]) -> Iterator[str]:

@@ -47,7 +47,7 @@ def check_resolvers(context: CheckContext) -> Iterator[Finding]:
         defaults = () if state.needs_restart else state.servers
         if dns is not None and address in defaults and not name_limit:
             options = state.options or list_resolver_options()
-            search = state.list_flags("--dns-search") or list_search_domains()
+            search = list_search_domains()
             yield from docker_dns.check_default_ndots(options, search, dns["Domain"])
         if dns is not None and address and state.find_weave_dns(address):
             yield from default_dns_effects.check_upstream(
