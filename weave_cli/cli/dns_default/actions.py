@@ -15,7 +15,8 @@ from weave_cli.base.lock import host_lock
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.cli.dns_default import changes, notices
-from weave_cli.cli.dns_default.changes import MAX_FALLBACKS, Edit, apply_edits
+from weave_cli.cli.dns_default.changes import Edit, apply_edits
+from weave_cli.cli.dns_default.server_list import MAX_FALLBACKS
 from weave_cli.cli.dns_default.state import DockerDns, read_docker_dns
 from weave_cli.cli.framework.output_options import get_output, print_dry_run
 from weave_cli.cli.framework.session import root_session
@@ -58,7 +59,7 @@ def disable(*, dry_run: bool) -> None:
         address = _find_address(settings)
         if _apply(changes.plan_disable(state, address), "disabled", progress, dry_run=dry_run):
             record = state.record
-            upstream = changes.list_replaced(state, record.servers[0]) if record and record.upstream else []
+            upstream = state.interpret(record.servers[0]).upstream if record and record.upstream else ()
             if upstream and state.dockerd and not state.needs_restart:
                 progress.notice(f"WARNING: until Docker restarts, containers bypass {', '.join(upstream)}.")
             _report(settings, state, address, progress)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from weave_cli.base.docker_service import RESTART_COST, advise_on_docker_restart
 from weave_cli.base.error_codes import NoticeCode
@@ -14,12 +14,9 @@ from weave_cli.base.interrupts import FINISHED, uninterruptible
 from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.base.reporter import Reporter
 from weave_cli.cli.dns_default import daemon_json, files, resolver_options
+from weave_cli.cli.dns_default.server_list import ServerList, choose_fallbacks
 from weave_cli.cli.dns_default.state import DockerDns
 from weave_cli.host.system.identity import read_boot_id
-from weave_cli.host.system.replaced_servers import find_replacement, is_usable, select_usable
-
-#: Resolvers read three `nameserver` lines, and weaveDNS takes one.
-MAX_FALLBACKS: Final = 2
 
 
 class Edit(NamedTuple):
@@ -41,28 +38,6 @@ def apply_edits(edits: Iterable[Edit]) -> None:
     with uninterruptible(FINISHED):
         for edit in edits:
             edit.run()
-
-
-def list_replaced(state: DockerDns, address: str) -> list[str]:
-    """Return the user's own name servers for containers. address: of weaveDNS."""
-    if _was_listed(state, address):
-        return []
-    former = json.loads(_find_former(state.text or "", state.record, address) or "null") or []
-    return list(select_usable(former, address))
-
-
-def _was_listed(state: DockerDns, address: str) -> bool:
-    """Whether weaveDNS is the first server and has replaced none, so that the others are only fallbacks."""
-    servers = daemon_json.read_servers(state.text or "")
-    if state.record is None:
-        return servers[:1] == [address]
-    return not _list_recorded(state.record) and servers[:1] == state.record.servers[:1]
-
-
-def _list_recorded(record: files.Record) -> tuple[str, ...]:
-    """Return the servers that `enable` replaced. A record of 0.7.0 has them only in `former`."""
-    former = [] if record.was_listed else json.loads(record.former or "null") or []
-    return select_usable(former, record.servers[0])
 
 
 def plan_enable(
@@ -90,12 +65,12 @@ def plan_enable(
             f"weaveDNS was made the default in {record.file}, but Docker now reads {state.file}",
             hint="Run 'weave dns-default disable' first.",
         )
-    former = _find_former(state.text or "", record, address)
-    former_servers = state.flags or json.loads(former or "null") or []
-    if chosen is None and record is not None:
-        chosen = _find_chosen(state.configured, record, former_servers)
+    listed = state.interpret(address)
+    former, upstream = listed.own_value, listed.upstream
+    chosen = listed.chosen_fallbacks if chosen is None else chosen
+    detected = state.flags or listed.own_servers or host_servers
     ours = {address, *(record.servers[:1] if record else ())}
-    fallbacks = choose_fallbacks((former_servers or host_servers) if chosen is None else chosen, ours)
+    fallbacks = choose_fallbacks(detected if chosen is None else chosen, ours)
     servers = [address, *fallbacks]
     if state.flags:
         raise HostError(
@@ -107,7 +82,6 @@ def plan_enable(
     text = resolver_options.remove_options(state.text or "", record)
     options = resolver_options.choose_options(text, state.option_flags, host_options)
     text = resolver_options.set_options(daemon_json.set_value(text, "dns", json.dumps(servers)), options)
-    upstream = tuple(list_replaced(state, address))
     if daemon_json.parse(text) == daemon_json.parse(state.text or ""):
         if record is None:  # the user has listed weaveDNS, so it replaces nothing
             return EnablePlan([], servers)
@@ -133,7 +107,7 @@ def plan_enable(
         uptime_s=files.read_uptime(),
         options=options,
         upstream=upstream,
-        was_listed=_was_listed(state, address),
+        was_listed=listed.has_only_fallbacks,
     )
 
     def enable() -> None:
@@ -160,7 +134,7 @@ def plan_disable(state: DockerDns, address: str | None) -> list[Edit]:
         )
     if state.text is None or address not in state.configured:
         return []
-    text = daemon_json.set_value(state.text, "dns", _find_former(state.text, None, address))
+    text = daemon_json.set_value(state.text, "dns", state.interpret(address).own_value)
     return [Edit(partial(files.write, state.file, text), [_describe(state.file, text)])]
 
 
@@ -215,7 +189,7 @@ def _plan_undo(record: files.Record, address: str | None) -> list[Edit]:
     before = text = files.read_config(record.file)
     if before is not None:
         text = resolver_options.remove_options(before, record)
-        text = daemon_json.set_value(text, "dns", _find_restored(before, record, address))
+        text = daemon_json.set_value(text, "dns", ServerList(before, record, address).restored_value)
         # dockerd does not start if a file that --config-file names is missing.
         if record.was_missing and record.file == files.DAEMON_JSON and not daemon_json.parse(text):
             text = None
@@ -227,55 +201,6 @@ def _plan_undo(record: files.Record, address: str | None) -> list[Edit]:
 
     actions = [] if text == before else [_describe(record.file, text)]
     return [Edit(undo, [*actions, removal("file", files.RECORD)])]
-
-
-def _find_restored(text: str, record: files.Record, address: str | None) -> str | None:
-    """Return the JSON text of `dns` without weaveDNS.
-
-    An edited list stays. If it has none of the servers that weaveDNS stands in for, those are put first.
-    """
-    former = _find_former(text, record, address)
-    listed = daemon_json.read_servers(text)
-    if listed == record.servers or record.servers[0] not in listed:
-        return former
-    edited = [server for server in listed if server not in (address, record.servers[0])]
-    replaced = json.loads(former or "null") or []
-    servers = [*replaced, *edited] if set(replaced).isdisjoint(edited) else edited
-    return former if servers == replaced else json.dumps(servers)
-
-
-def _find_former(text: str, record: files.Record | None, address: str | None) -> str | None:
-    """Return the JSON text of the user's own value, which lists the servers that weaveDNS stands in for."""
-    servers = daemon_json.read_servers(text)
-    if record is not None and servers == record.servers:
-        return record.former
-    if record is not None and record.servers[0] in servers and (replaced := _list_recorded(record)):
-        replacement = find_replacement(servers, record.servers, replaced)
-        if replacement is None:
-            return record.former
-        servers = [record.servers[0], *replacement]
-    others = [server for server in servers if server not in (address, record and record.servers[0])]
-    if others == servers:
-        return daemon_json.get_value(text, "dns")
-    return json.dumps(others) if others else None
-
-
-def _find_chosen(listed: list[str], record: files.Record, former: list[str]) -> list[str] | None:
-    """Return the fallback servers that the user chose earlier, with an option or by editing `dns`."""
-    weave_dns = record.servers[0]
-    if listed == record.servers or weave_dns not in listed or not _list_recorded(record):
-        return record.chosen
-    edited = [server for server in listed if server != weave_dns]
-    return None if record.chosen is None and edited == former else edited
-
-
-def choose_fallbacks(servers: Iterable[str], ours: set[str]) -> list[str]:
-    """Choose the name servers that containers use if weaveDNS does not respond.
-
-    IPv4 servers come first, because most containers have no IPv6.
-    """
-    usable = [server for server in dict.fromkeys(servers) if is_usable(server) and server not in ours]
-    return sorted(usable, key=lambda server: ":" in server)[:MAX_FALLBACKS]
 
 
 def _describe(path: str, text: str | None) -> PlannedAction:

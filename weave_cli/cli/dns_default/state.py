@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from weave_cli.base.settings import Settings
 from weave_cli.cli.dns_default import daemon_json, files, resolver_options
+from weave_cli.cli.dns_default.server_list import ServerList
 from weave_cli.host.system.dockerd import CommandLine, parse_command_line
 from weave_cli.host.system.identity import read_boot_id
 from weave_cli.host.system.unix_sockets import Server, find_server
@@ -38,6 +39,10 @@ class DockerDns(NamedTuple):
     def options(self) -> list[str]:
         """Docker's own resolver options, which replace the host's."""
         return self.option_flags or resolver_options.read_options(self.text or "")
+
+    def interpret(self, address: str | None) -> ServerList:
+        """address: the current one of weaveDNS."""
+        return ServerList(self.text or "", self.record, address)
 
     def find_weave_dns(self, current: str | None) -> str | None:
         """Return the first server if it is weaveDNS, at its `current` address or the one that was written."""

@@ -9,8 +9,8 @@ from typing import NamedTuple
 from weave_cli.attach.dns import get_dns_address
 from weave_cli.base.errors import HostError
 from weave_cli.base.settings import Settings
-from weave_cli.cli.dns_default.changes import choose_fallbacks
 from weave_cli.cli.dns_default.resolver_options import has_ndots
+from weave_cli.cli.dns_default.server_list import choose_fallbacks
 from weave_cli.cli.dns_default.state import read_docker_dns
 from weave_cli.cli.place.compose import Config
 from weave_cli.cli.place.project import ProjectError

@@ -6,7 +6,6 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Final
 
 from weave_cli.base.fixes import Safe, advise, decide, paste
-from weave_cli.cli.dns_default.changes import list_replaced
 from weave_cli.cli.dns_default.files import Record
 from weave_cli.cli.dns_default.side_effects import advise_own_server, describe_delay
 from weave_cli.cli.dns_default.state import DockerDns
@@ -21,11 +20,11 @@ def check_upstream(
     state: DockerDns, address: str, upstream: Sequence[str], responds: Callable[[str], bool]
 ) -> Iterator[Finding]:
     """Check that weaveDNS, at `address`, forwards to the servers that it has replaced in Docker."""
-    if state.record is None or not (replaced := list_replaced(state, address)):
+    if state.record is None or not (replaced := state.interpret(address).upstream):
         return
     listed = ", ".join(replaced)
     why = "containers bypass any filter there, and miss the names that only those servers know"
-    if list(upstream) == replaced:
+    if tuple(upstream) == replaced:
         when = f'Once "dns" in {state.file} lists the right servers, without {address}'
         set_upstream = decide(_ENABLE_COST, _ENABLE, when=when)
         if not any(map(responds, replaced)):
@@ -43,7 +42,7 @@ def check_upstream(
                 why="deleting a server there changes only the fallback servers",
                 fix=set_upstream,
             )
-    elif list(state.record.upstream) != replaced:
+    elif tuple(state.record.upstream) != replaced:
         yield note(
             "dns.upstream",
             f"weaveDNS has replaced {listed} as Docker's name server, but does not forward there",
