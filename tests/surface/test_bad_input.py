@@ -146,6 +146,7 @@ _INVALID = {
         "usage",
     ),
     # conflicting options
+    "network create --subnet 10.48.1.0/24 --subnet 10.48.2.0/24 shop": ("--subnet is repeated", "usage"),
     "status --dot": ("--svg and --dot are for 'weave status topology'", "usage"),
     "status peers --svg x": ("--svg and --dot are for 'weave status topology'", "usage"),
     "status topology --watch --dot": ("--watch shows text only", "usage"),

@@ -73,7 +73,9 @@ def create(
     opt: tuple[str, ...],
 ) -> NetworkEntry:
     check_not_reserved(name)
-    by_family = {6 if is_ipv6(cidr) else 4: cidr for cidr in subnet}  # the last one wins
+    by_family = {6 if is_ipv6(cidr) else 4: cidr for cidr in subnet}
+    if len(by_family) < len(set(subnet)):
+        raise UsageError("--subnet is repeated with different values", hint="Give one per address family.")
     if ipv6 or 6 in by_family:
         opt = (*opt, f"{IPV6_OPTION}={by_family.get(6, '')}")
     _check_options(opt, isolate_containers=isolate_containers, has_ip_range=bool(ip_range))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 from typing import Any, Final
 
@@ -14,8 +14,6 @@ from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import WeaveError
 from weave_cli.base.plan import PlannedAction
 from weave_cli.base.settings import Settings
-from weave_cli.cli.framework.arguments import list_option_values
-from weave_cli.cli.framework.command import ARGUMENTS
 from weave_cli.cli.framework.output_options import emit_launched, get_output, print_dry_run
 from weave_cli.cli.framework.session import docker_session, exclusive_session
 from weave_cli.cli.launch.command_class import FALSE_FLAGS
@@ -125,7 +123,6 @@ def _read_config() -> HostConfig:
 def read_options(parameters: dict[str, Any]) -> LaunchOptions:
     """Check click's parameters and convert them, for `pass_launch_options`."""
     context = click.get_current_context()
-    _warn_about_repeated_lists(context.meta[ARGUMENTS])
     has_router = "join" in parameters  # launch-plugin and launch-proxy lack the router's options
     text = parameters.pop("join", None)
     path = parameters.pop("join_file", None)
@@ -138,16 +135,6 @@ def read_options(parameters: dict[str, Any]) -> LaunchOptions:
     for peer in options.peers:
         split_target(peer)  # rejects an invalid peer before anything is started
     return options
-
-
-def _warn_about_repeated_lists(arguments: Sequence[str]) -> None:
-    for flag, option in flags.DECLARED.items():
-        is_list = (option.metavar or "").endswith(",...")
-        if is_list and len(list(list_option_values(arguments, flag))) > 1:
-            get_output().notice(
-                f"WARNING: only the last {flag} is used. To give several values, separate them with commas.",
-                NoticeCode.IGNORED,
-            )
 
 
 def _check_listed_networks(options: LaunchOptions, settings: Settings) -> None:

@@ -58,6 +58,12 @@ def test_options_are_accepted_in_both_spellings_and_after_peers(launched: Launch
     )
 
 
+def test_an_overridden_list_causes_one_warning(launched: Launched, capsys: Output) -> None:
+    assert root.run(["launch", "--trusted-subnets=10.0.0.0/8", "--trusted-subnets=192.0.2.0/24"]) == 0
+    assert launched.options.get(flags.TRUSTED_SUBNETS) == "192.0.2.0/24"
+    assert capsys.readouterr().err.count("WARNING: only the last --trusted-subnets is used.") == 1
+
+
 @pytest.mark.parametrize("argument", ["--mesh-network-name=other", "--no-restart"])
 def test_the_managed_plugin_refuses_options_that_it_cannot_use(
     launched: Launched, capsys: Output, argument: str
