@@ -95,6 +95,7 @@ EXAMPLES: Final[Mapping[str, tuple[tuple[str, str], ...]]] = {
     ),
     "status": (
         ("weave status", "show whether all hosts are connected"),
+        ("weave status services", "show what runs on which host"),
         ("weave status dns", "list the containers of all hosts"),
         ("weave status connections", "list connections, with errors"),
         ("weave status topology --svg mesh.svg", "draw the mesh"),
