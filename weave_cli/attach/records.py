@@ -13,6 +13,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from weave_cli.base.errors import DockerError, RouterError
+from weave_cli.base.go_booleans import FALSE_VALUES
 from weave_cli.base.names import (
     ALL_DRIVERS,
     HOST_LINK_PREFIX,
@@ -31,7 +32,7 @@ from weave_cli.host.devices.veth import is_link_present
 from weave_cli.net.addresses import Cidr, is_address6, parse_any_address
 from weave_cli.net.container_isolation import isolates_containers
 from weave_cli.net.ipv6 import list_derived_addresses
-from weave_cli.net.networks import FALSE_VALUES, is_host_only, list_uncoordinated_subnets
+from weave_cli.net.networks import is_host_only, list_uncoordinated_subnets
 from weave_cli.net.roles import Role, read_role
 from weave_cli.router_api import container_calls
 from weave_cli.router_api.container_records import (

@@ -17,6 +17,7 @@ from typing import Any, Final
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import UsageError
+from weave_cli.base.go_booleans import TRUE_VALUES
 from weave_cli.base.host_port import join_host_port, split_host_port, split_url
 from weave_cli.base.json_values import Json, JsonError, describe_error
 
@@ -151,7 +152,7 @@ def _parse_options(environment: Mapping[str, str]) -> dict[str, str]:
     for argument in rest:
         option, equals, value = argument.partition("=")
         if option in _FLAGS:
-            options[_FLAGS[option]] = "yes" if not equals or value.lower() in ("true", "1", "t") else ""
+            options[_FLAGS[option]] = "yes" if not equals or value in TRUE_VALUES else ""
         elif option in _VALUE_OPTIONS:
             if (given := value if equals else next(rest, None)) is None:
                 raise _invalid(f"{option} needs a value")

@@ -13,8 +13,8 @@ from enum import Enum, auto
 from typing import Any, Final, NamedTuple
 
 from weave_cli import __version__
+from weave_cli.base.go_booleans import TRUE_VALUES
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, LABEL, MTU_OPTION
-from weave_cli.net.network_config import TRUE_VALUES
 
 NAME_OPTION: Final = "com.docker.network.bridge.name"
 BINDING_OPTION: Final = "com.docker.network.bridge.host_binding_ipv4"

@@ -16,6 +16,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from weave_cli.base.errors import UsageError
+from weave_cli.base.go_booleans import FALSE_VALUES, TRUE_VALUES
 from weave_cli.base.names import (
     GLOBAL_DRIVER,
     IP_RANGE_OPTION,
@@ -28,14 +29,13 @@ from weave_cli.base.names import (
 )
 from weave_cli.net.container_isolation import KEY_PREFIX, isolates_containers
 from weave_cli.net.network_definition import MAX_OPTIONS
-from weave_cli.net.networks import FALSE_VALUES, derive_isolated_network
+from weave_cli.net.networks import derive_isolated_network
 
 #: Separate from MULTICAST_OPTION, because 0.6.0 ignores unknown options but refuses unknown values.
 MULTICAST_FALLBACK_OPTION: Final = f"{MULTICAST_OPTION}-fallback"
 
 _ISOLATED_DRIVERS: Final = frozenset({GLOBAL_DRIVER, SWARM_DRIVER})
 
-TRUE_VALUES: Final = frozenset({"1", "t", "T", "TRUE", "true", "True"})
 _KNOWN_OPTIONS: Final = frozenset(
     {
         MULTICAST_OPTION,

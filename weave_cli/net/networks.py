@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
 from weave_cli.base.errors import UsageError
+from weave_cli.base.go_booleans import FALSE_VALUES
 from weave_cli.base.names import (
     BRIDGE,
     GLOBAL_DRIVER,
@@ -44,9 +45,6 @@ ADMITTED_MARK: Final = 0x77000076
 
 _KEY = re.compile(r"[\x21-\x7e]{1,128}", re.ASCII)
 _BRIDGE = re.compile(BRIDGE_PREFIX + "([0-9a-f]{6})")
-
-#: Values of a boolean driver option that mean false, as in Go's strconv.ParseBool.
-FALSE_VALUES: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
 
 
 class Network(NamedTuple):

@@ -9,8 +9,7 @@ from collections.abc import Collection, Mapping
 from typing import Final, NamedTuple
 
 from weave_cli.base.errors import UsageError
-from weave_cli.net.network_config import TRUE_VALUES
-from weave_cli.net.networks import FALSE_VALUES
+from weave_cli.base.go_booleans import FALSE_VALUES, TRUE_VALUES
 
 
 class _Option(NamedTuple):

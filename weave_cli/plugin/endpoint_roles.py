@@ -6,9 +6,8 @@ import os
 from typing import Final
 
 from weave_cli.base.errors import UsageError
+from weave_cli.base.go_booleans import FALSE_VALUES, TRUE_VALUES
 from weave_cli.base.names import make_local_mac
-from weave_cli.net.network_config import TRUE_VALUES
-from weave_cli.net.networks import FALSE_VALUES
 from weave_cli.net.roles import HUB_MAC_PREFIX, HUB_OPTION, SPOKE_MAC_PREFIX, Role, read_role
 from weave_cli.plugin.protocol import CreateEndpointRequest
 

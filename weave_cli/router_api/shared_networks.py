@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from weave_cli.base.errors import RouterError, UsageError
+from weave_cli.base.go_booleans import TRUE_VALUES
 from weave_cli.base.json_values import Json, JsonError
 from weave_cli.net.addresses import Cidr
-from weave_cli.net.network_config import TRUE_VALUES
 from weave_cli.net.network_definition import Definition, decode_definition, encode_definition
 
 if TYPE_CHECKING:

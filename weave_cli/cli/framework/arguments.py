@@ -8,16 +8,14 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from weave_cli.base.errors import UsageError
+from weave_cli.base.go_booleans import FALSE_VALUES, TRUE_VALUES
 from weave_cli.base.settings import is_completing
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
 #: Boolean values that Go's flag parser accepts, and that scripts for Weave Net therefore use.
-_BOOLEANS: Final = {
-    **dict.fromkeys(("1", "t", "T", "true", "TRUE", "True"), True),
-    **dict.fromkeys(("0", "f", "F", "false", "FALSE", "False"), False),
-}
+_BOOLEANS: Final = dict.fromkeys(TRUE_VALUES, True) | dict.fromkeys(FALSE_VALUES, False)
 
 #: Options whose values keep their whitespace.
 _VERBATIM_OPTIONS: Final = frozenset({"--password", "-f", "--hostname-match", "--hostname-replacement"})

@@ -9,6 +9,7 @@ from typing import Final
 
 from weave_cli.base.durations import looks_like_duration, parse_duration
 from weave_cli.base.escaping import escape_line
+from weave_cli.base.go_booleans import FALSE_VALUES, TRUE_VALUES
 from weave_cli.router_api.discovery import PROJECT_LABEL, SERVICE_LABEL, LabelConflict
 
 _OPTION: Final = re.compile(
@@ -29,7 +30,7 @@ _COOKIE_DEFAULTS: Final = {
     "loadbalancer.sticky.cookie.path": "/",
     "loadbalancer.sticky.cookie.secure": "false",
 }
-_BOOLEANS: Final = {"1": "true", "t": "true", "true": "true", "0": "false", "f": "false", "false": "false"}
+_BOOLEANS: Final = dict.fromkeys(TRUE_VALUES, "true") | dict.fromkeys(FALSE_VALUES, "false")
 #: The options whose values are neither booleans nor lists.
 _FREE_TEXT: Final = re.compile(r"^rule$|regex$|^plugin\.|headers\.custom")
 _MAX_REPORTED: Final = 20

@@ -7,10 +7,9 @@ import asyncio
 from aiohttp import web
 
 from weave_cli.base.errors import UsageError, WeaveError
+from weave_cli.base.go_booleans import FALSE_VALUES, TRUE_VALUES
 from weave_cli.base.json_values import Json, JsonError
 from weave_cli.net.addresses import Cidr, parse_cidr
-from weave_cli.net.network_config import TRUE_VALUES
-from weave_cli.net.networks import FALSE_VALUES
 from weave_cli.router.http.parameters import (
     cidr_text,
     json_response,

@@ -9,8 +9,8 @@ from aiohttp import web
 from multidict import MultiDict, MultiMapping
 
 from weave_cli.base.errors import RouterError
+from weave_cli.base.go_booleans import TRUE_VALUES
 from weave_cli.base.json_values import format_compact
-from weave_cli.net.network_config import TRUE_VALUES
 from weave_cli.router_api.error_reasons import ERROR_HEADER, Reason, format_error_header
 
 _FORM_TIMEOUT_S: Final = 10.0

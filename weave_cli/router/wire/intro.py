@@ -9,6 +9,7 @@ from typing import Final
 
 from weave_cli.base.connection_failures import Failure, FailureCode, PeerRejectedError
 from weave_cli.base.errors import RemoteProtocolError, UsageError
+from weave_cli.base.go_booleans import FALSE_VALUES, TRUE_VALUES
 from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name, parse_peer_name
 from weave_cli.router.wire.gob_decode import decode_stream
 from weave_cli.router.wire.gob_encode import encode_stream
@@ -38,8 +39,6 @@ _KNOWN_KEYS: Final = frozenset(
 #: Version 1 sends features unencrypted, so it sends only these and, with a password, the public key.
 _VERSION_1_KEYS: Final = frozenset({"ConnID", "Name", "NickName", "PeerNameFlavour", "UID"})
 _PUBLIC_KEY: Final = "PublicKey"
-_TRUE_VALUES: Final = frozenset({"1", "t", "T", "TRUE", "true", "True"})
-_FALSE_VALUES: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -193,6 +192,6 @@ def _parse_number(key: str, text: str, limit: int) -> int:
 
 
 def _parse_bool(key: str, text: str) -> bool:
-    if text in _TRUE_VALUES or text in _FALSE_VALUES:
-        return text in _TRUE_VALUES
+    if text in TRUE_VALUES or text in FALSE_VALUES:
+        return text in TRUE_VALUES
     raise RemoteProtocolError(f"field {key} is neither true nor false: {text[:40]!r}")
