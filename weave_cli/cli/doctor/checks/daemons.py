@@ -205,6 +205,11 @@ def check_allocator(
     if "Pause" in ipam:
         # This host's view of the owners may be outdated, so do not suggest 'weave rmpeer'.
         fix = advise("wait a minute, or add another host with 'weave connect'")
+        if ipam["Pause"] == PauseCode.INCOMPLETE_RECORDS:  # a restored host waits for another owner
+            fix = advise(
+                "Wait a minute, start another host, or add one with 'weave connect'."
+                " Only if no other host will ever return, remove them with 'weave rmpeer'."
+            )
         if ipam["Pause"] == PauseCode.INTERRUPTED_MERGE:  # only the host that led the merge knows its outcome
             fix = paste(Safe.STATUS, "ipam") + advise("Start the unreachable host.") + remove
         yield warning(
@@ -263,7 +268,7 @@ def check_storage(storage: Storage | None) -> Finding:
         return failure(
             code,
             message,
-            why="until it is writable, this host gives no addresses to containers or other hosts",
+            why="until it is writable, this host cannot save its backup, and may give out no addresses",
             fix=fix,
         )
     return warning(code, message, why="containers get no addresses once the disk is full", fix=fix)
