@@ -33,4 +33,5 @@ def test_commands_wait_for_daemons_that_are_starting(host):
         ("weave attach plain", "10.32."),
     ):
         assert expected in run(host, f"docker restart weave && {command}")
+    assert "FAILURE" not in host.sh("docker restart weave && weave doctor").stdout
     run(host, "docker restart weaveproxy && docker $(weave config) run --rm busybox ip link show ethwe")

@@ -22,6 +22,7 @@ from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.framework.session import docker_session, root_session
 from weave_cli.cli.output.console import paint
 from weave_cli.cli.output.wrapping import wrap, wrap_fix
+from weave_cli.deploy.router_call import wait_for_router
 
 _POLL_S: Final = 1.0
 _CHANGE_LIMIT_S: Final = 60.0
@@ -38,6 +39,7 @@ _EXIT_STATUSES: Final = {Verdict.WARNING: ExitStatus.WARNINGS, Verdict.FAILURE: 
 def doctor(*, wait: float | None, verbose: bool) -> int:
     with root_session() as (settings, progress):
         progress.progress("running checks")
+        wait_for_router(settings)
         deadline = read_steady() + (wait or 0.0)
         while True:
             results = _run_between_changes(settings, progress)
