@@ -15,22 +15,38 @@ from weave_cli.engine.facts import Facts
 _REFERENCE: Final = re.compile(r'(?:\bLabel(?:Regex)?\(\s*\\?[`"]|\.Labels\s+\\?[`"]|\.Labels\.)([\w./-]+)')
 _COMMENT: Final = re.compile(r"^[ \t]*#.*", re.MULTILINE)
 _FILE_OPTION: Final = re.compile(r"--configfile[= ](\S+)", re.IGNORECASE)
+_PROVIDER_SETTING: Final = re.compile(r"--providers\.docker|^TRAEFIK_PROVIDERS_DOCKER", re.IGNORECASE)
 _MAX_FILE_BYTES: Final = 1 << 20
 #: Go's `fs.ModeDir`. Docker mounts a directory in place of a missing file.
 _DIRECTORY_MODE: Final = 1 << 31
 
 
+def _is_traefik(details: Facts) -> bool:
+    """Other readers of the socket must not withdraw routes. A container cannot change any of these."""
+    config = details["Config"]
+    title = (config.get("Labels") or {}).get("org.opencontainers.image.title")  # derived images inherit it
+    names = (config.get("Image"), title, details.get("Path"), *(details.get("Args") or ())[:1])
+    is_named = any("traefik" in (name or "").lower() for name in names)
+    return is_named or any(map(_PROVIDER_SETTING.search, _list_settings(details)))
+
+
+def _list_settings(details: Facts) -> list[str]:
+    return [*(details.get("Args") or ()), *(details["Config"].get("Env") or ())]
+
+
 def list_used_labels(details: Facts, file_text: str = "") -> set[str]:
-    """Return the labels that a container's arguments, environment and configuration file name."""
-    settings = [*(details.get("Args") or ()), *(details["Config"].get("Env") or ())]
-    return set(_REFERENCE.findall(" ".join([*settings, _COMMENT.sub("", file_text)])))
+    """Return the labels that a Traefik's arguments, environment and configuration file name."""
+    if not _is_traefik(details):
+        return set()
+    return set(_REFERENCE.findall(" ".join([*_list_settings(details), _COMMENT.sub("", file_text)])))
 
 
 def read_used_labels(client: Docker, container_id: str) -> tuple[str, ...]:
     """Like `list_used_labels`, with the file that Traefik would load. Raises DockerError."""
     with docker_errors(f"read Traefik's settings in container {container_id[:12]}"):
         details = client.api.inspect_container(container_id)
-        texts = (_read_file(client, container_id, path) for path in _list_paths(details))
+        paths = _list_paths(details) if _is_traefik(details) else []
+        texts = (_read_file(client, container_id, path) for path in paths)
         return tuple(sorted(list_used_labels(details, next(filter(None, texts), ""))))
 
 

@@ -12,7 +12,7 @@ from weave_cli.attach.traefik_settings import read_used_labels
 _ZONE = b'# constraints: "Label(`example`,`a`)"\nconstraints = "!Label(\\"zone\\",\\"a b\\")"\n'
 
 
-def read(files, args=(), **config):
+def read(files, args=(), program="/entrypoint.sh", **config):
     def get_archive(_, path):
         if path not in files:
             raise NotFound(path, SimpleNamespace(status_code=404), path)
@@ -22,7 +22,7 @@ def read(files, args=(), **config):
             archive.addfile(member, io.BytesIO(files[path]))
         return [buffer.getvalue()], {"size": member.size, "mode": 0o644, "linkTarget": ""}
 
-    details = {"Args": args, "Config": config}
+    details = {"Path": program, "Args": args, "Config": {"Image": "traefik:3.7", **config}}
     api = SimpleNamespace(inspect_container=lambda _: details, get_archive=get_archive)
     return read_used_labels(SimpleNamespace(api=api), "c1")
 
@@ -49,3 +49,23 @@ def test_only_the_first_file_counts():
 
 def test_arguments_count_without_a_file():
     assert read({}, ["--providers.docker.constraints=!Label(`zone`,`a b`)"]) == ("zone",)
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        {"Labels": {"org.opencontainers.image.title": "Traefik"}},
+        {"program": "/traefik"},
+        {"args": ["traefik"]},
+        {"args": ["-c", "exec proxy --providers.docker"]},
+        {"Env": ["TRAEFIK_PROVIDERS_DOCKER=true"]},
+    ],
+)
+def test_traefik_is_recognized_in_any_image(settings):
+    assert read({"/traefik.yml": _ZONE}, Image="edge-proxy", **settings) == ("zone",)
+
+
+def test_another_reader_of_the_socket_names_no_labels():
+    """Otherwise its templates, or a file that it writes, would withdraw the routes of other containers."""
+    env = ["TEMPLATE={{ .Labels.description }}", "HOMEPAGE_VAR_TRAEFIK_URL=http://traefik:8080"]
+    assert read({"/traefik.yml": _ZONE}, Image="homepage", Env=env, Labels={"traefik.enable": "true"}) == ()

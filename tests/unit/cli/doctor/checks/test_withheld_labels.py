@@ -8,7 +8,7 @@ from weave_cli.cli.doctor.checks.withheld_labels import find_withheld_labels
 
 
 def check(*, args=(), env=(), older=()):
-    details = {"Name": "/proxy", "Args": args, "Config": {"Env": env}}
+    details = {"Name": "/proxy", "Args": args, "Config": {"Image": "traefik:3.7", "Env": env}}
     status = {
         "network": "edge",
         "labelPrefixes": ["traefik."],
