@@ -100,6 +100,8 @@ class Host:
     """Whether this router tries to connect to the host."""
     is_silent: bool = False
     """Whether nothing comes back from it, not even an error."""
+    is_restarting: bool = False
+    """Whether its router has just stopped, which need not interrupt its containers."""
     is_relay_blocked: bool = False
     """Whether its frames are lost on the way to the host that relays them."""
     may_run: bool = False
@@ -279,7 +281,7 @@ def _explain_absence(host: Host, evidence: Evidence, failure: Failure) -> Host |
         return replace(silent, fix=advise("check its power, and the network between the two hosts"))
     if has_just_left and (has_no_router or failure.code not in (*_TIMEOUTS, *_FAILURES)):
         fix = advise("wait, or run 'weave status' there, which says how to start it")
-        return replace(host, reason="restarting or stopped", fix=fix)
+        return replace(host, reason="restarting or stopped", fix=fix, is_restarting=True)
     if not host.owned and not failure.message and (host.seconds or 0) < CONNECT_S:
         return None
     if failure.code in _TIMEOUTS:

@@ -28,6 +28,8 @@ _STATES: Final = (
     *(_UNKNOWN, _RUNNING, Health.HEALTHY),
 )
 _MAX_NAMED: Final = 8
+#: The data path carries traffic to a stopped router's host for this long.
+_LINGER_S: Final = 60
 
 
 class Container(NamedTuple):
@@ -54,11 +56,15 @@ class Service:
     def state(self) -> str:
         if _is_unreachable(self.host):
             return UNREACHABLE
+        if self.host.is_restarting:
+            return _UNKNOWN
         states = {container.state for container in self.containers}
         return next((state for state in _STATES if state in states), _STOPPED)
 
 
 def _is_unreachable(host: Host) -> bool:
+    if host.is_restarting and (host.seconds or 0) < _LINGER_S:
+        return False
     return host.state in (HostState.NOT_RESPONDING, HostState.REFUSED, HostState.GONE)
 
 

@@ -10,6 +10,7 @@ from tests.unit.router.assembled.hosts import eventually
 from weave_cli.cli import root
 from weave_cli.cli.doctor.checks.connections import check_lost_services
 from weave_cli.router.datapath.overlay_connections import OverlayConnections
+from weave_cli.router.datapath.settings import LINGER_S
 from weave_cli.router_api.compose_services import ComposeService, format_services
 
 
@@ -85,12 +86,27 @@ async def test_services_are_remembered_while_their_host_is_down(mesh, weave):
     assert far.nickname not in (await weave(near, "status services")).out
 
 
+async def test_nothing_is_lost_while_traffic_outlasts_a_stopped_router(mesh, weave):
+    near, far = await _launch(mesh)
+    await far.stop()
+    await eventually(lambda: not near.knows(far))
+    await asyncio.sleep(LINGER_S - 10)
+    assert _list_losses(near) == []
+    assert f"shop\tdb\t{far.nickname}\tunknown\tshop-db-1\n" in (await weave(near, "status services")).out
+    notices = (await weave(near, f"rmpeer --dry-run {far.nickname}")).err
+    assert f"These services run only on {far.nickname}: shop/db, cron.\n" in notices
+
+    await asyncio.sleep(15)
+    assert _list_losses(near) == [f"lost with {far.nickname}: shop/db, cron"]
+
+
 async def test_a_returning_host_replaces_its_last_containers(mesh, weave):
     near, far = await _launch(mesh)
     await near.enable_discovery()
     assert "unreachable" not in (await weave(near, "discovery ls")).err
     await far.lose_power()
     await eventually(lambda: not near.knows(far), 120)
+    await asyncio.sleep(LINGER_S)
     assert f"weave has unreachable containers on {far.nickname}" in (await weave(near, "discovery ls")).err
 
     await far.start(near.address)
