@@ -71,7 +71,8 @@ def test_nat(underlay: Underlay, backend: str) -> None:
     assert _list_faults(host, Options={"com.docker.network.bridge.gateway_mode_ipv6": "routed"}) == ["nat"]
     shell(host, f"{backend6} -t nat -X DOCKER")
     assert _list_faults(host) == ["nat"], "Docker runs with ip6tables off"
-    shell(host, f"{backend} -t nat -A POSTROUTING -s 172.16.0.0/12 ! -d 10.0.0.0/8 -o eth0 -j SNAT --to-source 192.0.2.1")
+    own_rule = "-s 172.16.0.0/12 ! -d 10.0.0.0/8 -o eth0 -j SNAT --to-source 192.0.2.1"
+    shell(host, f"{backend} -t nat -A POSTROUTING {own_rule}")
     assert _list_faults(host) == [], "the operator has a rule of their own"
 
 
