@@ -105,6 +105,8 @@ class SavedState:
     holdings: Mapping[str, OwnedAddresses] = field(default_factory=dict)
     fixed: Sequence[int] = ()
     """See FixedAddresses."""
+    is_restored: bool = False
+    """Whether the ring is from a backup."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,6 +150,8 @@ class AddressPool:
         self._automatic: dict[Range, Range] = {}
         """The usable addresses of each of those ranges, by its subnet and by itself."""
         self._fixed = FixedAddresses(address for address in saved.fixed if address in whole)
+        #: Each count raises a version, with which an outdated entry could win against a later grant.
+        self._is_counting = not saved.is_restored
         self._load(saved)
 
     @property
@@ -213,8 +217,7 @@ class AddressPool:
         """Allocate this address, which must be free and ours, or outside the range and unused here."""
         if cidr.address in self.whole:
             self._space.take(single_address(cidr.address))
-            self.ring.count_use(cidr.address, -1)
-            self._journal.save_ring(self.ring)
+            self._count_use(cidr.address, -1)
         self.allocations.add(ident, cidr, is_container)
 
     def release_address(self, ident: str, address: int) -> bool:
@@ -229,7 +232,11 @@ class AddressPool:
         self.allocations.remove(ident, cidr)
         if self.ring.owner_of(cidr.address) == self.us:
             self._space.give_back(single_address(cidr.address), reuse_last=reuse_last)
-            self.ring.count_use(cidr.address, +1)
+            self._count_use(cidr.address, +1)
+
+    def _count_use(self, address: int, change: int) -> None:
+        if self._is_counting:
+            self.ring.count_use(address, change)
             self._journal.save_ring(self.ring)
 
     # Change the ring
@@ -385,7 +392,7 @@ class AddressPool:
         self.allocations = Allocations(self._journal, kept)
         for part in self.ring.owned_by(self.us):
             self._gain(part)
-        if self.ring.report_free(self.us, self._space.count_free):
+        if self._is_counting and self.ring.report_free(self.us, self._space.count_free):
             self._journal.save_ring(self.ring)
 
     def _may_be_used(self, address: int) -> bool:
@@ -399,5 +406,12 @@ class AddressPool:
 
     def count_and_save(self) -> None:
         """Update the free counts of our entries, and queue the ring for the journal."""
-        self.ring.report_free(self.us, self._space.count_free)
+        if self._is_counting:
+            self.ring.report_free(self.us, self._space.count_free)
         self._journal.save_ring(self.ring)
+
+    def end_restoration(self) -> None:
+        """Resume counting, because the ring from the backup has been brought up to date."""
+        if not self._is_counting:
+            self._is_counting = True
+            self.count_and_save()

@@ -95,7 +95,7 @@ class SqliteJournal:
             # weave 0.2.0 and earlier do not maintain the copy. The next commit writes it.
             self._ring = ring
             self._copied_share = None
-        return SavedState(ring, self._holdings(), self._load_fixed())
+        return SavedState(ring, self._holdings(), self._load_fixed(), self.is_restored())
 
     def save_ring(self, ring: Ring) -> None:
         """Queue the ring. It changes with every address, so the statements are computed at commit time."""

@@ -242,6 +242,7 @@ class IpamSubsystem(NoIpam):
             if not self.allocator.is_waiting_for_peer:
                 self._is_restoring = False
                 self._journal.end_restoration()
+                self.allocator.pool.end_restoration()
 
     def after_commit(self) -> None:
         self.service.deliver()

@@ -7,7 +7,7 @@ import shutil
 
 import pytest
 
-from tests.unit.router.assembled.hosts import eventually
+from tests.unit.router.assembled.hosts import ApiError, eventually
 from weave_cli.router import backup
 
 
@@ -153,3 +153,27 @@ async def test_a_restored_host_waits_for_another_owner(mesh, returns):
         await host.allocate("web")
     await host.restart()
     assert "Pause" not in host.report()["IPAM"]
+
+
+async def test_a_restored_host_that_restarts_takes_no_granted_address_back(mesh):
+    other, host = await mesh.launch(2)
+    fixed = "/ip/db/10.32.0.50/12"
+    await host.call("PUT", fixed, check_alive="true")
+    await host.call("POST", "/forget", peer=other.address)
+    await asyncio.sleep(5)
+    copy = take_copy(host)
+    await host.call("POST", "/connect", peer=other.address)
+    await eventually(lambda: host.reaches(other))
+    await host.call("DELETE", "/ip/db")
+    await other.call("PUT", fixed)
+
+    other.refuse_to_dial()
+    await restore(host, copy)
+    await host.restart()
+    assert not host.knows(other)
+    await host.call("POST", "/connect", peer=other.address)
+    await host.allocate("web")
+    with pytest.raises(ApiError, match="is owned by other peer"):
+        await host.call("PUT", fixed)
+    await other.allocate("web")
+    await eventually(lambda: host.router._allocator.ring.count_used() == {host.name: 2, other.name: 3})
