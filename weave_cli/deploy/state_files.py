@@ -54,6 +54,12 @@ def find_state_directory(client: Docker, settings: Settings) -> Path | None:
     return backup_path() if missing or is_outdated else directory
 
 
+def find_members_file(directory: Path) -> Path:
+    """Return the file that a router with this state directory will use: the backup if its own is lost."""
+    own, backup = directory / MEMBERS_FILE, backup_path() / MEMBERS_FILE
+    return backup if not own.exists() and backup in _list_backups() else own
+
+
 def backup_path() -> Path:
     return config_path("discovery")
 

@@ -105,7 +105,8 @@ class Backup:
             else:
                 content = _read(self._store.path.with_name(name))
             if content is None:
-                copy.unlink(missing_ok=True)
+                if name == SHARE_FILE:  # the router removes an outdated share; any other file was lost
+                    copy.unlink(missing_ok=True)
             elif content != _read(copy):
                 replace_file(copy, content, mode=0o600)
             self._errors.pop(name, None)

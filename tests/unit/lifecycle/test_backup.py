@@ -46,6 +46,13 @@ def test_a_member_without_its_volume_keeps_its_secret(launched):
     assert launched.running["router"][1] == secret and "restoring it from" in launched.notices
 
 
+def test_a_member_that_has_lost_only_its_key_keeps_its_secret(launched):
+    secret = launched.running["router"][1]
+    (on_host(VOLUME) / "members.json").unlink()
+    launched.relaunch(nickname="other")
+    assert launched.running["router"][1] == secret
+
+
 def test_an_ordinary_relaunch_restores_nothing(launched):
     launched.relaunch(nickname="other")
     assert "restoring" not in launched.notices and list_backup() == _FILES

@@ -51,7 +51,7 @@ from weave_cli.deploy.config_values import (
 )
 from weave_cli.deploy.host_config import CONFIG_FILE, HostConfig, read_config, write_config
 from weave_cli.deploy.launch_options import LaunchOptions
-from weave_cli.deploy.state_files import find_state_directory, has_state
+from weave_cli.deploy.state_files import find_members_file, find_state_directory, has_state
 from weave_cli.deploy.stored_limit import list_only_networks
 from weave_cli.engine.client import Docker
 from weave_cli.host.system.identity import choose_peer_name
@@ -405,7 +405,8 @@ class Enrolment:
     def _read_members(self) -> dict[str, Any]:
         if (directory := find_state_directory(self._client, self._settings)) is None:
             return {}
-        members = read_secret_file(directory / MEMBERS_FILE, "key")
+        path = find_members_file(directory)
+        members = read_secret_file(path, "key")
         with suppress(TypeError, ValueError):
             texts = [*members.get("trusted", ()), *members.get("records", ())]
             if not members or (
@@ -413,7 +414,7 @@ class Enrolment:
                 and all(isinstance(text, str) for text in texts)
             ):
                 return members
-        raise describe_damage(directory / MEMBERS_FILE)
+        raise describe_damage(path)
 
 
 def _includes(passwords: bytes, config: HostConfig) -> bool:

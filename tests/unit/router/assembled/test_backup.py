@@ -177,3 +177,13 @@ async def test_a_restored_host_that_restarts_takes_no_granted_address_back(mesh)
         await host.call("PUT", fixed)
     await other.allocate("web")
     await eventually(lambda: host.router._allocator.ring.count_used() == {host.name: 2, other.name: 3})
+
+
+async def test_files_that_are_lost_while_the_router_runs_do_not_take_the_key_with_them(mesh):
+    host, other = await mesh.launch(2, is_encrypted=True)
+    await host.call("POST", "/revoke", host=other.nickname)
+    await asyncio.sleep(60)
+    (host.directory / "members.json").unlink()
+    await host.allocate("web")
+    await host.restart()
+    assert is_revoked(host, other)
