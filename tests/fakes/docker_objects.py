@@ -33,6 +33,7 @@ class FakeContainer:
     hostname: str = ""
     domainname: str = ""
     created_at: float = 0.0
+    started_at: str = "2026-01-01T12:00:00.123456789Z"
     finished_at: str = "0001-01-01T00:00:00Z"
     hosts_path: str = ""
     stop_signal: str = ""
@@ -88,7 +89,7 @@ class FakeContainer:
                 "Paused": self.is_paused,
                 **({"Health": {"Status": self.health, "Log": self.health_log}} if self.health else {}),
                 "Error": self.error,
-                "StartedAt": "2026-01-01T12:00:00.123456789Z",
+                "StartedAt": self.started_at,
                 "FinishedAt": self.finished_at,
             },
             "Config": {

@@ -17,6 +17,7 @@ from weave_cli.base.host_files import on_host
 from weave_cli.base.names import DOCKER_DIRECTORY, PROXY_BEACON, PROXY_CONTAINER
 from weave_cli.base.settings import Settings
 from weave_cli.base.unix_connection import connect_unix, is_served_by_root
+from weave_cli.deploy.services import has_just_started
 from weave_cli.engine import lookup
 from weave_cli.engine.facts import OurContainer
 from weave_cli.net.proxy_listeners import parse_listen_address
@@ -35,11 +36,18 @@ def find_proxy() -> tuple[str, ...] | None:
 
 
 def wait_for_proxy(settings: Settings) -> tuple[str, ...] | None:
-    """Like `find_proxy`, but waits while its container runs without a beacon, as after Docker's start."""
+    """Like `find_proxy`, but waits for a proxy that has just started, as after Docker's start."""
     deadline = read_steady() + _START_TIMEOUT_S
-    while not (addresses := find_proxy()) and read_steady() < deadline and find_older_proxy(settings):
+    while not (addresses := find_proxy()) and read_steady() < deadline and _is_starting(settings):
         time.sleep(_POLL_S)
     return addresses
+
+
+def _is_starting(settings: Settings) -> bool:
+    with suppress(DockerError):
+        proxy = lookup.find_our_container(settings, PROXY_CONTAINER)
+        return proxy is not None and has_just_started(proxy)
+    return False
 
 
 def _query_beacon(path: str) -> tuple[str, ...] | None:

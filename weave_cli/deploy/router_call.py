@@ -13,7 +13,7 @@ from weave_cli.base.errors import DockerError, RouterError, WeaveError
 from weave_cli.base.names import COMPONENT_LABEL
 from weave_cli.base.settings import Settings
 from weave_cli.deploy.service_units import ROUTER_UNIT
-from weave_cli.deploy.services import are_installed, find_service
+from weave_cli.deploy.services import are_installed, find_service, has_just_started
 from weave_cli.deploy.start_advice import read_start_advice
 from weave_cli.engine import lookup
 from weave_cli.engine.facts import RESUMER, OurContainer
@@ -74,10 +74,10 @@ def _wait_if_starting(error: RouterUnreachableError, settings: Settings, deadlin
             while read_steady() < deadline and lookup.list_container_rows(settings, filters=resumers):
                 time.sleep(_POLL_S)
             router = lookup.find_our_container(settings, settings.router_container)
-    if router is None or not router.is_ours or _has_other_port(router, settings.http_address):
+    if router is None or _has_other_port(router, settings.http_address):
         return False
     is_activating = router.is_service and router.status == "restarting" and not router.restart_count
-    return router.is_running or is_activating
+    return is_activating or has_just_started(router)
 
 
 def _has_other_port(router: OurContainer, http_address: str) -> bool:

@@ -6,8 +6,10 @@ A service is described as an `OurContainer` whose ID is the name of the unit, so
 from __future__ import annotations
 
 import shutil
+import time
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
+from datetime import datetime
 from pathlib import Path
 from typing import Final
 
@@ -35,6 +37,9 @@ from weave_cli.host.system import systemd
 
 #: The router's unit is removed last, because are_installed() looks for it.
 _ALL_UNITS: Final = (DROP_IN, SOCKET_UNIT, PLUGIN_UNIT, ROUTER_UNIT)
+
+#: A daemon listens within this time of its start, even while a busy host boots.
+_MAX_START_S: Final = 60.0
 
 #: Unit states -> container states.
 _STATES: Final = {"active": "running", "reloading": "running", "activating": "restarting"}
@@ -90,6 +95,17 @@ def find_service(name: str) -> OurContainer | None:
         command=read_command(text),
         restart_count=int(properties.get("NRestarts") or 0),
     )
+
+
+def has_just_started(daemon: OurContainer) -> bool:
+    """Return whether a daemon may have yet to listen. An older one is out of the caller's reach."""
+    if not (daemon.is_ours and daemon.is_running):
+        return False
+    if daemon.is_service:
+        started_at = systemd.read_start_time(daemon.id)
+    else:
+        started_at = datetime.fromisoformat(daemon.started_at).timestamp()
+    return time.time() - started_at < _MAX_START_S
 
 
 def format_log_command(name: str) -> str:

@@ -62,6 +62,8 @@ class OurContainer:
     """Digest of the installation that its image was built from."""
     restart_policy: Mapping[str, Any] = field(default_factory=dict, compare=False)
     labels: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
+    started_at: str = field(default="", repr=False, compare=False)
+    """The container's last start, as in RFC 3339; empty for a service."""
 
     @property
     def is_ours(self) -> bool:
@@ -202,6 +204,7 @@ def read_our_container(details: Facts | None) -> OurContainer | None:
         content=labels.get(CONTENT_LABEL, ""),
         restart_policy=(details.get("HostConfig") or {}).get("RestartPolicy") or {},
         labels=labels,
+        started_at=details["State"].get("StartedAt") or "",
     )
 
 

@@ -2,12 +2,17 @@ from __future__ import annotations
 
 import socket
 import threading
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from datetime import UTC, datetime
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
+from tests.fakes.docker_engine import FakeEngine
+from weave_cli.base.settings import read_settings
 from weave_cli.deploy import proxy_beacon
 
 
@@ -42,3 +47,14 @@ def test_only_valid_addresses_reach_the_shell(monkeypatch: pytest.MonkeyPatch, t
     bad = b"tcp://h:1;id\nunix:///x;id\nunix:///$(id)\nunix:///a b\n`id`\nunix:///x\x1b[2J\ntcp://[::1]:5\n"
     with _beacon(monkeypatch, tmp_path, bad):
         assert proxy_beacon.find_proxy() == ("tcp://[::1]:5",)
+
+
+@pytest.mark.parametrize(("age_s", "found"), [(1, ("unix:///x",)), (3600, None)])
+def test_only_a_proxy_that_has_just_started_is_waited_for(
+    engine: FakeEngine, monkeypatch: pytest.MonkeyPatch, age_s: int, found: tuple[str] | None
+) -> None:
+    """A container that has only Docker's socket never sees the beacon."""
+    started_at = datetime.fromtimestamp(time.time() - age_s, UTC).isoformat()
+    engine.add_ours("weaveproxy", command=("-H=unix:///x",), started_at=started_at)
+    monkeypatch.setattr(proxy_beacon, "find_proxy", Mock(side_effect=[None, ("unix:///x",)]))
+    assert proxy_beacon.wait_for_proxy(read_settings({})) == found

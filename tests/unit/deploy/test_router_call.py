@@ -1,6 +1,8 @@
 from __future__ import annotations
 
+import time
 from contextlib import suppress
+from datetime import UTC, datetime
 from unittest.mock import Mock
 
 import pytest
@@ -37,7 +39,7 @@ def test_starting_router_is_waited_for(
     engine: FakeEngine, monkeypatch: pytest.MonkeyPatch, status: str | None, calls: int
 ) -> None:
     if status:
-        engine.add_ours("weave", status=status)
+        engine.add_ours("weave", status=status, started_at=datetime.now(UTC).isoformat())
     monkeypatch.setattr(router_call, "_POLL_S", 0)
     attempts = []
 
@@ -56,7 +58,7 @@ def test_starting_router_is_waited_for(
 
 
 def test_wait_for_a_starting_router_is_limited(engine: FakeEngine, monkeypatch: pytest.MonkeyPatch) -> None:
-    engine.add_ours("weave", status="running")
+    engine.add_ours("weave", started_at=datetime.now(UTC).isoformat())
     monkeypatch.setattr(router_call, "_START_TIMEOUT_S", 0)
 
     def call(_: RouterClient) -> str:
@@ -67,15 +69,23 @@ def test_wait_for_a_starting_router_is_limited(engine: FakeEngine, monkeypatch: 
 
 
 @pytest.mark.parametrize(
-    ("state", "restarts", "calls"),
-    [("active", 3, 2), ("activating", 0, 2), ("activating", 1, 1), ("inactive", 0, 1), ("failed", 0, 1)],
+    ("state", "restarts", "age_s", "calls"),
+    [
+        ("active", 3, 1, 2),
+        ("active", 0, 3600, 1),
+        ("activating", 0, 3600, 2),
+        ("activating", 1, 1, 1),
+        ("inactive", 0, 1, 1),
+        ("failed", 0, 1, 1),
+    ],
 )
-def test_service_is_waited_for_unless_it_is_stopped_or_crashing(
-    monkeypatch: pytest.MonkeyPatch, state: str, restarts: int, calls: int
+def test_service_is_waited_for_only_while_it_starts(
+    monkeypatch: pytest.MonkeyPatch, state: str, restarts: int, age_s: int, calls: int
 ) -> None:
     properties = {"ActiveState": state, "UnitFileState": "enabled", "NRestarts": str(restarts)}
     monkeypatch.setattr(systemd, "read_unit", lambda _: UNIT_HEADER)
     monkeypatch.setattr(systemd, "read_properties", lambda *_: properties)
+    monkeypatch.setattr(systemd, "read_start_time", lambda _: time.time() - age_s)
     refused = RouterUnreachableError("unreachable")
     refused.__cause__ = ConnectionRefusedError()
     call = Mock(side_effect=[refused, "response"])
@@ -84,8 +94,12 @@ def test_service_is_waited_for_unless_it_is_stopped_or_crashing(
     assert call.call_count == calls
 
 
-def test_router_with_another_port_is_not_waited_for(engine: FakeEngine) -> None:
-    engine.add_ours("weave", command=("--http-addr=127.0.0.1:7000",))
+@pytest.mark.parametrize(("address", "age_s"), [("127.0.0.1:7000", 1), ("172.17.0.1:6784", 3600)])
+def test_router_that_listens_elsewhere_is_not_waited_for(
+    engine: FakeEngine, address: str, age_s: int
+) -> None:
+    started_at = datetime.fromtimestamp(time.time() - age_s, UTC).isoformat()
+    engine.add_ours("weave", command=(f"--http-addr={address}",), started_at=started_at)
     refused = RouterUnreachableError("unreachable")
     refused.__cause__ = ConnectionRefusedError()
     with pytest.raises(RouterUnreachableError):
