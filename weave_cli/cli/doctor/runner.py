@@ -85,6 +85,7 @@ def _confirm_problems(results: dict[str, list[Finding]], context: CheckContext) 
     """Repeat the unsteady checks that have found a problem, and keep only the problems that last.
 
     A message may have a count that changes, so a problem also lasts if each run has one with its code.
+    A run that has ended with an error does not show that a problem is absent.
     """
     doubtful = [name for name in results if name in _UNSTEADY and _list_problems(results[name])]
     for _ in range(_MAX_REPEATS):
@@ -95,10 +96,15 @@ def _confirm_problems(results: dict[str, list[Finding]], context: CheckContext) 
         for name in tuple(doubtful):
             before = _list_problems(results[name])
             codes = {code for code, _ in before}
-            findings = run_check(name, context)
-            results[name] = [
-                each for each in findings if each.verdict < Verdict.WARNING or each.code in codes
-            ]
+            findings = list(run_check(name, context))
+            if f"{name}.seen" in codes:
+                results[name] = findings
+            elif any(each.code == f"{name}.seen" for each in findings):
+                continue
+            else:
+                results[name] = [
+                    each for each in findings if each.verdict < Verdict.WARNING or each.code in codes
+                ]
             if _list_problems(results[name]) <= before:
                 doubtful.remove(name)
 

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 import pytest
 
 from tests.fakes.mesh_reports import name_of, troubled_report
 from tests.unit.cli.doctor.checks.support import make_context
+from weave_cli.base.errors import DockerError
 from weave_cli.base.fixes import advise
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.doctor import runner
@@ -54,6 +57,12 @@ def test_check_that_crashes_is_reported_and_the_others_run(monkeypatch: pytest.M
         ([["address: web"], ["address: web"]], ["address: web"]),
         ([["address: web", "address: db"], ["address: db"]], ["address: db"]),
         ([["address: for 1 s"], ["address: for 3 s"], ["address: for 5 s"]], ["address: for 5 s"]),
+        ([["error"], []], []),  # a container was removed during the check
+        ([["error"], ["address: web"], ["address: web"]], ["address: web"]),
+        ([["error"], ["address: web"], []], []),
+        ([["address: web"], ["error"], ["address: web"]], ["address: web"]),
+        ([["address: web"], ["error"], ["error"]], ["address: web"]),
+        ([["error"], ["error"]], ["cannot check: error"]),
     ],
 )
 def test_only_a_problem_that_lasts_is_reported(
@@ -61,8 +70,11 @@ def test_only_a_problem_that_lasts_is_reported(
 ) -> None:
     remaining = list(runs)
 
-    def check(_: CheckContext) -> list[Finding]:
-        return [warning(text.partition(":")[0], text, why="", fix=advise("")) for text in remaining.pop(0)]
+    def check(_: CheckContext) -> Iterator[Finding]:
+        for text in remaining.pop(0):
+            if text == "error":
+                raise DockerError(text)
+            yield warning(text.partition(":")[0], text, why="", fix=advise(""))
 
     monkeypatch.setattr(runner, "CATEGORIES", {"containers": check})
     monkeypatch.setattr(runner, "read_context", lambda _: make_context())
