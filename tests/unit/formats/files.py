@@ -25,7 +25,6 @@ from tests.unit.formats.format import (
     router_texts,
     with_mocks,
 )
-from weave_cli.attach import legacy
 from weave_cli.attach.addresses.states import State
 from weave_cli.attach.addresses.table import ContainerAddress
 from weave_cli.base.errors import DockerError
@@ -266,12 +265,6 @@ FILES = {
         lambda: on_host("/run/weave/change-failure.json"),
         record.write_failure,
         record.read_failure,
-    ),
-    "names.json": json_file(
-        [legacy._Name(fqdn="db.weave.local", address="10.32.0.5", owner="abc", pid=77)],
-        lambda: on_host("/run/weave/names.json"),
-        legacy._write,
-        lambda: legacy._read(),
     ),
     "weave-dns-default.json": json_file(
         dns_default.Record(

@@ -125,7 +125,7 @@ def _open_status() -> status.NetworkStatus:
         details=("internal=false",),
         running=(Member(name="db", address="10.32.8.2", is_hub=True),),
     )
-    channel = Mock(networks=NETWORKS, latest=NETWORKS)
+    channel = Mock(networks=NETWORKS, latest=NETWORKS, is_excluded=lambda _: False)
     return status.NetworkStatus(Mock(nickname_of=str), channel, monitor, Mock(), count_free=lambda _: 250)
 
 

@@ -15,8 +15,9 @@ from tests.unit.formats.launch import LAUNCH
 from tests.unit.formats.messages import MESSAGES
 from tests.unit.formats.networks import SHARED_NETWORKS
 from tests.unit.formats.since_0_7 import SINCE_0_7
+from tests.unit.formats.since_0_8 import SINCE_0_8
 
-FORMATS = {**FILES, **MESSAGES, **LAUNCH, **INQUIRIES, **SHARED_NETWORKS, **SINCE_0_7}
+FORMATS = {**FILES, **MESSAGES, **LAUNCH, **INQUIRIES, **SHARED_NETWORKS, **SINCE_0_7, **SINCE_0_8}
 
 
 def _record(example: Format) -> Any:

@@ -1,4 +1,7 @@
-"""Each format still reads what a release wrote, and still writes all of it. New keys and columns are fine."""
+"""Each format reads what any release wrote, and writes all that the last one did. Additions are fine.
+
+The last release runs again on the same data after a failed upgrade, and beside this one in a mesh.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,10 @@ from weave_cli.net.network_definition import fingerprint
 from weave_cli.router.datapath.overlay.interface import VxlanMode
 from weave_cli.router_api.report.host_states import HostState
 
-SAMPLES = load("weave-0.6.0") | load("weave-0.7.0")
+RECORDED = {release: load(f"weave-{release}") for release in ("0.6.0", "0.7.0", "0.10.3")}
+SAMPLES = RECORDED["0.10.3"]
+#: It held names in /run for the duration of one upgrade, from routers that did not store them.
+del RECORDED["0.6.0"]["names.json"]
 
 
 @pytest.fixture(autouse=True)
@@ -44,9 +50,11 @@ def without_additions(written, sample):
     return written
 
 
-@pytest.mark.parametrize("name", SAMPLES)
-def test_the_sample_is_read(name):
-    assert FORMATS[name].read(SAMPLES[name]) == FORMATS[name].value
+@pytest.mark.parametrize(
+    ("release", "name"), [(release, name) for release, samples in RECORDED.items() for name in samples]
+)
+def test_the_sample_is_read(release, name):
+    assert FORMATS[name].read(RECORDED[release][name]) == FORMATS[name].value
 
 
 @pytest.mark.parametrize("name", SAMPLES)
@@ -93,8 +101,6 @@ def test_only_added_keys_are_ignored():
         ("router.expose.subsystem", "_KEY", "network exposures"),
         ("router.ipam.founding", "_VOTERS_KEY", "known_voters"),
         ("router.peers.port_change", "_KEY", "port"),
-        ("router.networks.directory", "_ACCEPTED_KEY", "networksAccepted"),
-        ("plugin.name_clashes", "_KEY", "network names"),
         ("plugin.wiring", "_SHARING_KEY", "engine shares networks"),
         ("plugin.shared_networks", "_REFUSING_KEY", "outdated networks"),
     ],
