@@ -1,14 +1,24 @@
-"""Router reports for meshes of any size and shape, in the format of weave 0.2.0 (texts, no error codes)."""
+"""Router reports for meshes of any size and shape, with the fields that router/reporting.py sends."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 
+from weave_cli import __version__
+from weave_cli.base.connection_failures import Failure, FailureCode
+from weave_cli.router_api.report.connections import format_failure
 from weave_cli.router_api.report.ipam import RingEntry
-from weave_cli.router_api.report.mesh import ROUND_TRIP, LocalConnection, Peer
+from weave_cli.router_api.report.mesh import ROUND_TRIP, FallbackCode, LocalConnection, Peer, RefusedHost
 from weave_cli.router_api.report.reports import NO_VERSION_CHECK, Report
 
 Pair = tuple[int, int]
+
+NO_ROUTER = Failure("connect: connection refused", FailureCode.CONNECTION_REFUSED)
+NO_RESPONSE = Failure("i/o timeout", FailureCode.DIAL_TIMEOUT)
+NO_ROUTE = Failure("connect: no route to host", FailureCode.UNREACHABLE)
+WRONG_PASSWORD = Failure(
+    "Unable to decrypt TCP msg: the password of the peer is not ours", FailureCode.WRONG_PASSWORD
+)
 
 
 def name_of(number: int) -> str:
@@ -73,7 +83,7 @@ def mesh_report(
         for other in labels
         if are_linked(1, other)
     ]
-    connections += (_failed_target(address) for address in dead_targets)
+    connections += (failed_target(address) for address in dead_targets)
     entries: list[RingEntry] = [
         {
             "Token": "10.32.0.0",
@@ -87,7 +97,7 @@ def mesh_report(
     ]
     return {
         "Ready": True,
-        "Version": "0.1.0",
+        "Version": __version__,
         "VersionCheck": NO_VERSION_CHECK,
         "Router": {
             "Protocol": "weave",
@@ -108,6 +118,9 @@ def mesh_report(
             ],
             "BroadcastRoutes": [],
             "Connections": connections,
+            "UnreachablePeers": [],
+            "SilentPeers": [],
+            "RefusedHosts": [],
             "TerminationCount": 0,
             "Targets": [],
             "OverlayDiagnostics": {},
@@ -130,19 +143,24 @@ def mesh_report(
 
 
 def absent_host_report(
-    *, seconds: int = 600, refusal: str = "", address: str = "10.0.0.7", info: str | None = None
+    *,
+    seconds: int = 600,
+    refusal: Failure | None = None,
+    address: str = "10.0.0.7",
+    failure: Failure | None = None,
 ) -> Report:
-    """host7 owns 1000 addresses and is absent; `info` is the error of our last attempt to connect to it."""
-    report = mesh_report(2, gone=["host7"], dead_targets=[] if info is None else ["10.0.0.7:6783"])
-    if info is not None:
-        report["Router"]["Connections"][-1]["Info"] = info
+    """host7 owns 1000 addresses and is absent; `failure` ended our last attempt to connect to it."""
+    report = mesh_report(2, gone=["host7"])
+    if failure:
+        report["Router"]["Connections"].append(failed_target("10.0.0.7:6783", failure))
     report["Router"]["UnreachablePeers"] = [
         {
             "Name": "7a:42:00:00:ff:ff",
             "NickName": "",
             "Address": address,
             "Seconds": seconds,
-            "Refusal": refusal,
+            "Refusal": str(refusal or ""),
+            **format_failure(refusal),
         }
     ]
     return report
@@ -166,24 +184,41 @@ def _connection(
     overlay = "none" if is_pending else "sleeve" if is_sleeve else "vxlan"
     attributes: dict[str, str | int | bool] = {"name": overlay, "mtu": 1438 if is_sleeve else 1450}
     attributes[ROUND_TRIP] = 100 * number
-    if is_sleeve:
-        attributes["vxlan"] = f"no heartbeats through UDP port 6784 from {nickname} for 5 s"
     if encryption.startswith("encrypted"):
         attributes["encrypted"] = True
-    return {
+    connection: LocalConnection = {
         "Address": f"10.0.0.{number}:6783",
         "Outbound": True,
         "State": "pending" if is_pending else "established",
         "Info": f"{encryption}{overlay:<6} {peer}",
         "Attrs": None if is_pending else attributes,
+        "Peer": {"Name": name_of(number), "NickName": nickname},
+        "Encrypted": encryption.startswith("encrypted"),
     }
+    if is_sleeve and not is_pending:
+        attributes["vxlan"] = reason = f"no heartbeats through UDP port 6784 from {nickname} for 5 s"
+        connection["Fallback"] = {
+            "Overlay": "vxlan",
+            "Reason": reason,
+            "Code": FallbackCode.NO_HEARTBEATS,
+            "Port": 6784,
+        }
+    return connection
 
 
-def _failed_target(address: str) -> LocalConnection:
+def failed_target(address: str, failure: Failure | None = None) -> LocalConnection:
+    """By default, no router runs at the address."""
+    failure = failure or Failure(f"dial tcp {address}: {NO_ROUTER}", NO_ROUTER.code)
     return {
         "Address": address,
         "Outbound": True,
         "State": "failed",
-        "Info": f"dial tcp {address}: connect: connection refused, retry: never",
+        "Info": f"{failure}, retry: never",
         "Attrs": None,
+        "Error": failure.message,
+        **format_failure(failure),
     }
+
+
+def refused_host(address: str, failure: Failure = WRONG_PASSWORD, seconds: int = 60) -> RefusedHost:
+    return {"Address": address, "Refusal": failure.message, "Seconds": seconds, **format_failure(failure)}

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from tests.advice import decided
-from tests.fakes.mesh_reports import absent_host_report, mesh_report
+from tests.fakes.mesh_reports import NO_RESPONSE, absent_host_report, mesh_report
 from tests.kernel.namespaces import Host, Underlay, call_in
 from tests.kernel.test_doctor_firewall_fixes import shell
 from tests.lab.firewalls import find_nft
@@ -83,7 +83,7 @@ def test_closed_ports_are_a_note_only_while_this_host_reaches_all_others_itself(
 )
 def test_a_lost_target_is_no_reason_to_open_ports(host: Host, rule: str, verdict: Verdict) -> None:
     def is_opening_advised(*targets: str, dials: bool = True, was_connected: bool = True) -> bool:
-        report = absent_host_report(info="dial tcp 10.0.0.7:6783: i/o timeout")
+        report = absent_host_report(failure=NO_RESPONSE)
         report["Router"]["Targets"] = list(targets)
         report["Router"]["Connections"][0]["Outbound"] = dials
         if not was_connected:

@@ -70,6 +70,7 @@ def test_rmpeer_refuses_a_peer_that_only_has_another_password(
             "Address": "10.0.0.9",
             "Seconds": 60,
             "Refusal": "the password of the peer is not ours",
+            "ErrorCode": "wrong-password",
         }
     ]
     api.answers["GET /report"] = (200, json.dumps(report))

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from tests.fakes.mesh_reports import mesh_report
+from tests.fakes.mesh_reports import mesh_report, refused_host
 from tests.fakes.router_http import CannedRouterApi
 from weave_cli.base.escaping import redact_passwords
 from weave_cli.cli import root
@@ -44,7 +44,7 @@ def test_rmpeer_says_how_to_replace_a_reinstalled_host(
 ) -> None:
     report = mesh_report(2, gone=["host9"])
     absent = {"Name": "7a:42:00:00:ff:ff", "NickName": "host9"}
-    refusal = {"Address": "10.0.0.9", "Seconds": 60, "Refusal": "the password of the peer is not ours"}
+    refusal = refused_host("10.0.0.9")
     router = {
         **report["Router"],
         "UnreachablePeers": [{**absent, **refusal}],

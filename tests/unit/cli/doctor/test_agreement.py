@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 import pytest
 
 from tests.fakes.docker_engine import FakeEngine
-from tests.fakes.mesh_reports import absent_host_report, mesh_report, name_of, troubled_report
+from tests.fakes.mesh_reports import WRONG_PASSWORD, absent_host_report, mesh_report, name_of, troubled_report
 from tests.unit.cli.doctor.checks.support import CONTAINER, make_context, stub
 from weave_cli.cli.doctor import runner
 from weave_cli.cli.doctor.checks import daemons, devices, gateway
@@ -82,7 +82,7 @@ _DEVICES = {
 }
 _HOSTS = {
     HostState.NOT_RESPONDING: Sample("connections.absent", troubled_report(8)),
-    HostState.REFUSED: Sample("connections.absent", absent_host_report(refusal="Unable to decrypt TCP msg")),
+    HostState.REFUSED: Sample("connections.absent", absent_host_report(refusal=WRONG_PASSWORD)),
     HostState.GONE: Sample("connections.absent", absent_host_report(seconds=GONE_AFTER_S)),
     HostState.SLOW: Sample("connections.overlay", troubled_report(8)),
 }

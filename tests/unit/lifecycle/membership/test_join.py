@@ -9,6 +9,7 @@ import pytest
 from tests.fakes.mesh_reports import mesh_report
 from tests.fakes.reporter import FakeReporter
 from tests.fakes.router_http import CannedRouterApi, serving
+from weave_cli.base.connection_failures import SELF_CONNECTION
 from weave_cli.lifecycle.membership.join import (
     AwaitedPeer,
     NotJoinedError,
@@ -42,7 +43,7 @@ def _at(*ips: str, port: int = 6783) -> AwaitedPeer:
 
 def test_this_host_itself_is_not_missing() -> None:
     report = _report("10.0.0.1:6783")
-    report["Router"]["Connections"][-1]["Info"] = "cannot connect to ourself, retry: never"
+    report["Router"]["Connections"][-1].update(Error=SELF_CONNECTION.message, ErrorCode=SELF_CONNECTION.code)
     assert find_missing(report, [_at("10.0.0.1"), _at("10.0.0.2")]) == {}
     # Another host's name may have an address that this host also has.
     assert find_missing(report, [_at("10.0.0.1", "10.0.0.7")]) == {"host2": "not tried yet"}

@@ -29,7 +29,6 @@ from weave_cli.router.wire.connection import Closed, Introduced, Received
 from weave_cli.router.wire.intro import Features
 from weave_cli.router.wire.messages import Tag
 from weave_cli.router.wire.session_keys import Seal, Secret
-from weave_cli.router_api.report.legacy import classify_error
 
 DERIVATIONS = load("session-keys")["vectors"]
 SUCCESSFUL = [
@@ -164,7 +163,6 @@ def test_recorded_failed_introduction_closes_with_the_reason(
     wire.receive_eof(1.0)
     assert events_of(wire) == [closed]
     assert closed.has_password == (closed not in (MISMATCH, PEER_REQUIRES_PASSWORD, PEER_HAS_NO_PASSWORD))
-    assert classify_error(closed.reason) == closed.failure
     assert wire.next_wake() is None
 
 

@@ -5,14 +5,13 @@ from __future__ import annotations
 import pytest
 
 from tests.advice import decided
-from tests.fakes.mesh_reports import mesh_report
-from weave_cli.base.connection_failures import Failure
+from tests.fakes.mesh_reports import NO_ROUTE, NO_ROUTER, failed_target, mesh_report, refused_host
+from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.cli.doctor.checks.connections import check_connections
 from weave_cli.cli.doctor.checks.peers import check_clocks
 from weave_cli.cli.doctor.peer_facts import PeerFacts
 from weave_cli.router_api.report.advice import advise_on_wireguard, explain_failure
 from weave_cli.router_api.report.host_states import list_hosts
-from weave_cli.router_api.report.legacy import classify_error
 
 
 @pytest.mark.parametrize(
@@ -24,13 +23,11 @@ from weave_cli.router_api.report.legacy import classify_error
     ],
 )
 def test_majority_decides_which_clock_is_wrong(connected: int, refused: int, reason: str, where: str) -> None:
-    error = Failure.clock_skew(-7199).message
-    report = mesh_report(1 + connected, dead_targets=["10.0.1.0:6783"])
+    failure = Failure.clock_skew(-7199)
+    report = mesh_report(1 + connected)
     router = report["Router"]
-    router["Connections"][-1]["Info"] = error
-    router["RefusedHosts"] = [
-        {"Address": f"10.0.1.{n}", "Refusal": error, "Seconds": 9} for n in range(refused)
-    ]
+    router["Connections"].append(failed_target("10.0.1.0:6783", failure))
+    router["RefusedHosts"] = [refused_host(f"10.0.1.{n}", failure, 9) for n in range(refused)]
     host = list_hosts(report)[0]
     *_, finding = check_connections(router, mtu=None, underlay_mtu=1500)
     assert host.reason == finding.why == reason
@@ -58,7 +55,7 @@ def test_only_a_joining_host_is_reset(hosts: int, targets: list[str], is_here: b
     message = "Incompatible IP allocation ranges (received: 10.1.0.0/16, ours: 10.2.0.0/16)"
     router = mesh_report(hosts)["Router"]
     router["Targets"] = targets
-    advice = explain_failure(classify_error(message), "a", router, ())
+    advice = explain_failure(Failure(message, FailureCode.RANGE_MISMATCH), "a", router, ())
     assert advice is not None and not advice.fix.commands
     assert decided(advice.fix, "On this host" if is_here else "On that host").startswith("weave reset")
     assert f"--ipalloc-range=10.{1 if is_here else 2}.0.0/16" in str(advice.fix)
@@ -76,7 +73,7 @@ def test_only_a_joining_host_is_reset(hosts: int, targets: list[str], is_here: b
 def test_target_that_was_given_by_name_is_forgotten_by_name(targets: list[str], argument: str) -> None:
     router = mesh_report(1)["Router"]
     router["Targets"] = targets
-    advice = explain_failure(classify_error("connection refused"), "10.0.0.2:6783", router, ())
+    advice = explain_failure(NO_ROUTER, "10.0.0.2:6783", router, ())
     assert advice is not None
     assert str(advice.fix).partition("weave forget ")[2].split()[0] == argument
 
@@ -85,7 +82,7 @@ def test_target_that_was_given_by_name_is_forgotten_by_name(targets: list[str], 
     ("address", "port"), [("10.0.0.2:7000", 7000), ("2001:db8::2", 6783), ("10.0.0.2:{x}", 6783)]
 )
 def test_port_to_open_is_the_one_that_is_dialled(address: str, port: int) -> None:
-    advice = explain_failure(classify_error("no route to host"), address, mesh_report(1)["Router"], ())
+    advice = explain_failure(NO_ROUTE, address, mesh_report(1)["Router"], ())
     assert advice is not None
     assert f"TCP port {port} " in advice.meaning
     assert f"TCP port {port} " in str(advice.fix)

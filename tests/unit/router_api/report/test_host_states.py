@@ -2,7 +2,18 @@ from __future__ import annotations
 
 import pytest
 
-from tests.fakes.mesh_reports import absent_host_report, mesh_report, troubled_report
+from tests.fakes.mesh_reports import (
+    NO_RESPONSE,
+    NO_ROUTE,
+    NO_ROUTER,
+    WRONG_PASSWORD,
+    absent_host_report,
+    failed_target,
+    mesh_report,
+    refused_host,
+    troubled_report,
+)
+from weave_cli.base.connection_failures import SELF_CONNECTION, Failure, FailureCode
 from weave_cli.base.durations import describe_duration
 from weave_cli.cli.doctor.checks.connections import check_absent_hosts, check_connections, check_relayed_hosts
 from weave_cli.cli.status.host_table import draw_connections, draw_hosts
@@ -13,7 +24,6 @@ from weave_cli.router_api.report.host_states import GONE_AFTER_S, Host, HostStat
 from weave_cli.router_api.report.reports import Report
 
 _TARGET = "10.0.0.7:6783"
-_WRONG_PASSWORD = "Unable to decrypt TCP msg: the password of the peer is not ours, retry: 2026-01-01"
 
 
 def list_absent_hosts(report: Report) -> list[Host]:
@@ -21,34 +31,34 @@ def list_absent_hosts(report: Report) -> list[Host]:
 
 
 @pytest.mark.parametrize(
-    ("info", "refusal", "seconds", "reason"),
+    ("failure", "refusal", "seconds", "reason"),
     [
-        (f"dial tcp {_TARGET}: connect: connection refused, retry: never", "", 600, "no router runs there"),
-        (f"dial tcp {_TARGET}: connect: connection refused, retry: never", "", 60, "restarting or stopped"),
-        (None, "", 60, "restarting or stopped"),
-        (None, "", 600, "it does not try to connect"),
-        (f"dial tcp {_TARGET}: i/o timeout", "", 60, "no response"),
-        (f"dial tcp {_TARGET}: connect: no route to host", "", 60, "there is no route to it"),
-        (_WRONG_PASSWORD, "", 60, "it has another password"),
-        (None, _WRONG_PASSWORD, 60, "it has another password"),
+        (NO_ROUTER, None, 600, "no router runs there"),
+        (NO_ROUTER, None, 60, "restarting or stopped"),
+        (None, None, 60, "restarting or stopped"),
+        (None, None, 600, "it does not try to connect"),
+        (NO_RESPONSE, None, 60, "no response"),
+        (NO_ROUTE, None, 60, "there is no route to it"),
+        (WRONG_PASSWORD, None, 60, "it has another password"),
+        (None, WRONG_PASSWORD, 60, "it has another password"),
         (
-            "peer requested an unencrypted connection: it was launched without password",
-            "",
+            Failure("refused", FailureCode.PEER_HAS_NO_PASSWORD),
+            None,
             60,
             "it has no password, but this host has one",
         ),
         (
             None,
-            "peer requested an encrypted connection: it was launched with a password",
+            Failure("refused", FailureCode.PEER_REQUIRES_PASSWORD),
             60,
             "it has a password, but this host has none",
         ),
     ],
 )
 def test_host_has_one_entry_with_the_true_reason(
-    info: str | None, refusal: str, seconds: int, reason: str
+    failure: Failure | None, refusal: Failure | None, seconds: int, reason: str
 ) -> None:
-    (host,) = list_absent_hosts(absent_host_report(info=info, refusal=refusal, seconds=seconds))
+    (host,) = list_absent_hosts(absent_host_report(failure=failure, refusal=refusal, seconds=seconds))
     assert (host.label, host.reason, host.owned) == ("host7", reason, 1000)
     assert host.state == ("refused" if "password" in reason else "not responding")
     assert host.is_silent == (reason == "no response")
@@ -71,8 +81,8 @@ def test_host_is_gone_only_after_a_day() -> None:
 
 
 def test_nothing_is_guessed_from_a_report_without_unreachable_peers() -> None:
-    report = absent_host_report(info="i/o timeout")
-    del report["Router"]["UnreachablePeers"]
+    report = absent_host_report(failure=NO_RESPONSE)
+    report["Router"]["UnreachablePeers"] = []
     assert [(host.label, host.reason) for host in list_absent_hosts(report)] == [
         (_TARGET, "no response"),
         ("host7", "not connected"),
@@ -81,7 +91,7 @@ def test_nothing_is_guessed_from_a_report_without_unreachable_peers() -> None:
 
 def test_this_host_itself_is_not_absent() -> None:
     report = mesh_report(2, dead_targets=[_TARGET])
-    report["Router"]["Connections"][-1]["Info"] = "cannot connect to ourself, retry: never"
+    report["Router"]["Connections"][-1] = failed_target(_TARGET, SELF_CONNECTION)
     assert list_absent_hosts(report) == []
 
 
@@ -161,13 +171,13 @@ def test_new_connection_has_a_grace_period(seconds: int, state: str) -> None:
 
 
 def test_refused_host_is_never_called_gone() -> None:
-    (host,) = list_absent_hosts(absent_host_report(seconds=2 * GONE_AFTER_S, refusal=_WRONG_PASSWORD))
+    (host,) = list_absent_hosts(absent_host_report(seconds=2 * GONE_AFTER_S, refusal=WRONG_PASSWORD))
     assert host.state is HostState.REFUSED and "rmpeer" not in str(host.fix)
 
 
 @pytest.mark.parametrize("width", [50, 80, 200])
 def test_connections_show_the_next_retry(width: int) -> None:
-    report = absent_host_report(info=_WRONG_PASSWORD)
+    report = absent_host_report(failure=WRONG_PASSWORD)
     report["Router"]["Connections"][-1].update({"Seconds": 300, "RetrySeconds": 12})
     lines = list(draw_connections(report, width=width))
     text = " ".join(" ".join(lines).split())
@@ -179,9 +189,9 @@ def test_connections_show_the_next_retry(width: int) -> None:
 def test_refused_host_behind_the_address_of_a_connected_one_is_listed(label: str) -> None:
     report = mesh_report(2, dead_targets=[label] if ":" in label else [])
     for target in report["Router"]["Connections"][1:]:
-        target["Info"] = _WRONG_PASSWORD
+        target.update(failed_target(label, WRONG_PASSWORD))
     assert [host.label for host in list_hosts(report)] == ["host2"], "an error from before it connected"
-    report["Router"]["RefusedHosts"] = [{"Address": "10.0.0.2", "Refusal": _WRONG_PASSWORD, "Seconds": 5}]
+    report["Router"]["RefusedHosts"] = [refused_host("10.0.0.2", seconds=5)]
     assert [(host.label, str(host.state)) for host in list_hosts(report)] == [
         (label, "refused"),
         ("host2", "ok"),
@@ -190,7 +200,7 @@ def test_refused_host_behind_the_address_of_a_connected_one_is_listed(label: str
 
 def test_silent_host_does_not_get_the_refusal_of_another_behind_its_address() -> None:
     report = troubled_report(8)
-    report["Router"]["RefusedHosts"] = [{"Address": "10.0.0.7", "Refusal": _WRONG_PASSWORD, "Seconds": 5}]
+    report["Router"]["RefusedHosts"] = [refused_host("10.0.0.7", seconds=5)]
     assert [finding.message for finding in check_absent_hosts(report)] == [
         "host7 has not responded for 40 s",
         "10.0.0.7 has not been connected for 5 s: it has another password",

@@ -1,4 +1,4 @@
-"""Status, doctor and the web page use a report's structured fields, and ignore its texts if it has them."""
+"""Status, doctor and the web page use a report's structured fields, and only display its texts."""
 
 from __future__ import annotations
 
@@ -7,20 +7,19 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.fakes.mesh_reports import mesh_report, name_of
+from tests.fakes.mesh_reports import mesh_report
 from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.cli.doctor.checks.connections import check_absent_hosts, check_connections
 from weave_cli.cli.doctor.connectivity.hosts import choose_hosts
 from weave_cli.cli.status.host_table import draw_connections, draw_hosts
 from weave_cli.cli.status.json_output import topology
 from weave_cli.router.http.status_page import make_overview
-from weave_cli.router_api.report import legacy
 from weave_cli.router_api.report.connections import find_failure, format_failure, may_be_blocked
 from weave_cli.router_api.report.host_states import list_hosts
 from weave_cli.router_api.report.mesh import FallbackCode
 from weave_cli.router_api.report.reports import Report
 
-#: Each would lead the fallback to another conclusion than the fields do.
+#: Each suggests another conclusion than the fields do.
 _TEXTS = ["reworded", "cannot connect to ourself", "the peer does not offer it: clock skew of 999s"]
 
 
@@ -34,8 +33,7 @@ def _report(text: str) -> Report:
     report = mesh_report(3, by_sleeve={3}, dead_targets=targets)
     router = report["Router"]
     healthy, slow, *failed = router["Connections"]
-    for number, connection in ((2, healthy), (3, slow)):
-        connection["Peer"] = {"Name": name_of(number), "NickName": f"host{number}"}
+    for connection in (healthy, slow):
         connection["Encrypted"], connection["Info"] = True, text
     slow["Attrs"] = {"name": "sleeve", "vxlan": text}
     slow["Fallback"] = {"Overlay": "vxlan", "Reason": text, "Code": FallbackCode.NO_HEARTBEATS, "Port": 7001}
@@ -85,9 +83,7 @@ def test_findings_come_from_the_fields(text: str) -> None:
     ],
     ids=["status", "connections", "doctor", "connectivity", "firewall", "web page", "topology"],
 )
-def test_texts_are_only_displayed(view: Callable[[Report], object], monkeypatch: pytest.MonkeyPatch) -> None:
-    for name in ("parse_peer", "parse_encrypted", "parse_failure"):
-        monkeypatch.delattr(legacy, name)
+def test_texts_are_only_displayed(view: Callable[[Report], object]) -> None:
     expected = repr(view(_report("TEXT")))
     for text in _TEXTS:
         assert repr(view(_report(text))) == expected.replace("TEXT", text)

@@ -5,7 +5,8 @@ from typing import Any
 import click
 import pytest
 
-from tests.fakes.mesh_reports import absent_host_report, mesh_report, name_of
+from tests.fakes.mesh_reports import NO_ROUTER, absent_host_report, mesh_report, name_of, refused_host
+from weave_cli.base.connection_failures import SELF_CONNECTION
 from weave_cli.base.errors import UsageError
 from weave_cli.cli.doctor.connectivity.command import connectivity
 from weave_cli.cli.doctor.connectivity.hosts import choose_hosts
@@ -16,7 +17,7 @@ _TWO, _THREE = name_of(2), name_of(3)
 def _report() -> Any:
     """Host 1 is connected to host 2, which leads to host 3; 10.0.0.4 refuses connections."""
     report = mesh_report(3, is_line=True, dead_targets=["10.0.0.4:6783", "10.0.0.1:6783"])
-    report["Router"]["Connections"][-1]["Info"] = "cannot connect to ourself"
+    report["Router"]["Connections"][-1].update(Error=SELF_CONNECTION.message, ErrorCode=SELF_CONNECTION.code)
     return report
 
 
@@ -44,13 +45,13 @@ def test_missing_host_fails_once_whichever_side_dials(requested: str) -> None:
     assert choose_hosts(absent_host_report(), requested.split()).down == {
         "host7": "it does not try to connect"
     }
-    assert len(choose_hosts(absent_host_report(info="connection refused"), requested.split()).down) == 1
+    assert len(choose_hosts(absent_host_report(failure=NO_ROUTER), requested.split()).down) == 1
 
 
 def test_unnamed_missing_host_fails_only_if_it_is_dialled() -> None:
     chosen = choose_hosts(absent_host_report(), ())
     assert (chosen.down, chosen.untested) == ({}, ("host7",))
-    chosen = choose_hosts(absent_host_report(info="connection refused"), ())
+    chosen = choose_hosts(absent_host_report(failure=NO_ROUTER), ())
     assert (list(chosen.down), chosen.untested) == (["10.0.0.7:6783"], ())
 
 
@@ -60,7 +61,7 @@ def test_missing_host_does_not_fail_the_test_of_another() -> None:
 
 def test_refused_machine_that_was_never_a_peer_is_not_tested() -> None:
     report: Any = mesh_report(2)
-    report["Router"]["RefusedHosts"] = [{"Address": "10.0.0.9", "Seconds": 60, "Refusal": "wrong password"}]
+    report["Router"]["RefusedHosts"] = [refused_host("10.0.0.9")]
     assert choose_hosts(report, ()) == choose_hosts(mesh_report(2), ())
 
 
