@@ -193,12 +193,8 @@ def _replace(module, **instances):
     return patch.multiple(module, **classes)
 
 
-async def _survey_blocks(_inquiries, whole, _nickname_of) -> SubnetSurvey:
+async def _survey_blocks(_inquiries, whole) -> SubnetSurvey:
     return SubnetSurvey(free_blocks=list_blocks(whole))
-
-
-async def _report_facts(_subnets, **_):
-    return {"version": "0.5.0"}
 
 
 class Host:
@@ -324,9 +320,7 @@ class Mesh(LeaseNetwork):
         seed, kinds, discovery = self._arguments
         self._loop = self._stack.enter_context(SimulatedLoop(lambda: self.now, self._later))
         self._stack.enter_context(patch("weave_cli.router.networks.subsystem.InternalDnsSockets", _Stub()))
-        self._stack.enter_context(
-            patch.multiple(networks, survey_blocks=_survey_blocks, report_facts=_report_facts)
-        )
+        self._stack.enter_context(patch.multiple(networks, survey_blocks=_survey_blocks))
         super().__init__(seed, kinds, whole=_RANGE, discovery=discovery)
         self.spread = 20
         return self

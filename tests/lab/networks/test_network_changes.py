@@ -16,14 +16,12 @@ from tests.lab.compose import compose_plugin
 from tests.lab.doctor.diagnosis import find_fix
 from tests.lab.hosts import AS_DOCKER_USER, Lab, LabHost
 from tests.lab.networks.shared import problems, run_on
-from tests.lab.operations import address, at_once, networks, report, start, wait_for_connections
-from tests.lab.other_builds import OTHER, install_release
+from tests.lab.operations import address, at_once, networks, report, start
 from tests.lab.queries import ask_router
 
 Pair = tuple[LabHost, LabHost]
 
 _GUIDE = Path(__file__).parents[3] / "docs/guides/moving.md"
-_RELEASE_0_5 = "cd061dc1"
 _AS_NOBODY = "setpriv --reuid=65534 --regid=65534 --clear-groups"
 _PHOTOS = "services: {db: {image: busybox, command: sleep 1d, init: true}}"
 
@@ -186,37 +184,3 @@ def test_both_sides_of_a_partition_keep_working(lab: Lab, launched_pair: Pair, t
     wait_for_ping(host2, "db", web)
     until(lambda: not problems(host1), 20, "the conflict is resolved")
     host1.run("weave hide --network edge")
-
-
-@pytest.mark.night
-def test_a_downgraded_host_follows_but_stays_off_networks_with_hubs(two_hosts: Pair) -> None:
-    host1, host2 = two_hosts
-    try:
-        host1.run("weave launch", timeout=120)
-        host2.run("weave launch --wait $HOST1", timeout=120)
-        host1.run("weave network create --isolate-containers edge")
-        host2.run("docker run --name app --net=edge busybox true")
-        install_release(host2, _RELEASE_0_5)
-        host2.run(f"weave stop && {OTHER} launch $HOST1", timeout=300)
-        wait_for_connections(host1, 1)
-        for command in ("docker start app", "docker run --rm --net=edge busybox true"):
-            result = host2.sh(command)
-            assert result.status and "needs-weave-0.6.0-or-later" in result.stderr
-        assert "host2 needs weave 0.6.0" in host1.run("weave network create --isolate-containers dmz 2>&1")
-        assert "host2 runs an earlier release" in host1.run("weave network create shop 2>&1")
-        until(lambda: networks(host2) == {"edge", "shop"}, 20, "0.5.0 follows")
-        find_fix(host1, "0.5.0 on host2")
-        assert "0.5.0 on host2" in host1.run("weave status")
-        assert ("edge", "host2", "unsupported") in problems(host1)
-
-        run_on(host2, "web", "shop")
-        host2.run("docker stop weave")
-        host1.run("weave network rm shop")
-        host2.run("docker start weave")
-        until(lambda: "shop" in subnets(host1), 60, "the network is restored for the earlier release")
-        host2.run(f"{OTHER} network create blog")
-        until(lambda: "blog" in networks(host1), 20, "this release follows 0.5.0")
-        host2.run("weave relaunch && weave network wait dmz && docker start -a app", timeout=300)
-        assert [row["state"] for row in inspect(host1, "shop")] == ["ready", "ready"]
-    finally:
-        host2.replace()

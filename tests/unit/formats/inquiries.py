@@ -88,8 +88,8 @@ def _read_free_blocks(sample: Any) -> Any:
         ask_all=AsyncMock(side_effect=lambda topic: {TWO: sample[topic]}),
         respond=AsyncMock(side_effect=sample.get),
     )
-    survey = asyncio.run(subsystem.survey_blocks(service, _RANGE, str))
-    return [*map(str, survey.free_blocks)], survey.outdated_hosts
+    survey = asyncio.run(subsystem.survey_blocks(service, _RANGE))
+    return [*map(str, survey.free_blocks)]
 
 
 def _read_exposed(sample: Any) -> str:
@@ -141,7 +141,7 @@ INQUIRIES = {
     "inquiry about addresses": _inquiry(duplicate_addresses.IN_USE, _KEYS, _report_in_use, _read_in_use),
     "inquiry about blocks": _inquiry(
         subsystem.FREE_BLOCKS,
-        (["10.128.0.0/10", "10.192.0.0/10"], ()),
+        ["10.128.0.0/10", "10.192.0.0/10"],
         _report_free_blocks,
         _read_free_blocks,
     ),

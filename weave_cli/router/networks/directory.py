@@ -56,13 +56,13 @@ from weave_cli.router_api.shared_networks import NetworkEntry, NetworkRequest
 
 log = logging.getLogger(__name__)
 
-#: Keys in the store. weave 0.2.0 and earlier read only the first.
+#: Keys in the store: the two tables of definitions.py. An old database may lack any of the keys here.
 _KEYS: Final = ("networks", "networksOutside")
-#: Since 0.6.0: the definitions that this host holds, each with `yieldsTo`.
+#: The definitions that this host holds, each with `yieldsTo`.
 _HELD_KEY: Final = "networksHeld"
-#: Since 0.7.0: see former_blocks.py.
+#: See former_blocks.py.
 _FORMER_KEY: Final = "networksFormer"
-#: Since 0.9.0: the definitions that a host with `--only-networks` has accepted.
+#: The definitions that a host with `--only-networks` has accepted.
 _ACCEPTED_KEY: Final = "networksAccepted"
 _SURVEY_CACHE_S: Final = 5.0
 #: Prefix length of automatically chosen subnets.
@@ -187,12 +187,12 @@ class NetworkDirectory:
         options = prepare_options(request.options, subnet)
         if IPV6_OPTION in options:
             self._check_ipv6_mtu(options.get(MTU_OPTION, ""))
-        survey = SubnetSurvey() if subnet and contains(whole, subnet) else await self._get_survey()
-        self._check_new(name)  # a concurrent request may have created it
         if subnet is None:
-            placement = self._choose(name, whole, survey)
+            survey = await self._get_survey()
+            self._check_new(name)  # a concurrent request may have created it
+            placement = self._choose(name, whole, survey.free_blocks)
         else:
-            placement = self._place(subnet, whole, survey)
+            placement = self._place(subnet, whole)
         if IPV6_OPTION in options:
             options = {**options, IPV6_OPTION: str(self._place6(options[IPV6_OPTION], placement.subnet))}
         definition = replace(request, options=options).to_definition(
@@ -204,9 +204,6 @@ class NetworkDirectory:
         self._pump()
         if subnet or self._default is None or not placement.subnet.network.overlaps(self._default.network):
             return ""
-        if survey.outdated_hosts:
-            hosts = ", ".join(survey.outdated_hosts)
-            return f"weave 0.2.0 and earlier require this: upgrade {hosts}, then create {name} again."
         return "No private subnet outside the range is free on all hosts. Choose one with --subnet."
 
     def accept(self, name: str) -> None:
@@ -274,10 +271,8 @@ class NetworkDirectory:
         if known is None or known.is_removed:
             raise UsageError(f"there is no network {name}", hint="List networks with 'weave network ls'.")
         if hosts := self._hosts(name):
-            # Clients of weave 0.2.0 and earlier match " has containers on ".
             raise RequestRefusedError(
-                f"network {name} has containers on {', '.join(hosts)}",
-                Reason.NETWORK_IN_USE,
+                f"network {name} has containers on {', '.join(hosts)}", Reason.NETWORK_IN_USE
             )
         removed = Definition(
             version=0, subnet=known.subnet, is_removed=True, allocated_from=known.allocated_from
@@ -300,15 +295,11 @@ class NetworkDirectory:
         holders = self._channel.holders(derive_isolated_network(self._key(name)).vni)
         return sorted(self._nickname_of(holder) or format_peer_name(holder) for holder in holders)
 
-    def _place(self, subnet: Cidr, whole: Cidr, survey: SubnetSurvey) -> Placement:
+    def _place(self, subnet: Cidr, whole: Cidr) -> Placement:
         """Place a subnet that the user chose. Raises UsageError if it is not available."""
         is_inside = contains(whole, subnet)
-        outdated = survey.outdated_hosts
-        if not is_inside and (outdated or subnet.network.overlaps(whole.network)):
-            reason = f", which weave 0.2.0 and earlier require (on {', '.join(outdated)})" if outdated else ""
-            raise UsageError(
-                f"subnet {subnet} is not inside the range {whole} for address allocation{reason}"
-            )
+        if not is_inside and subnet.network.overlaps(whole.network):
+            raise UsageError(f"subnet {subnet} is not inside the range {whole} for address allocation")
         for other in self._active():
             if subnet.network.overlaps(read_subnet(other.subnet).network):
                 raise UsageError(f"subnet {subnet} overlaps with {other.subnet} of another network")
@@ -358,7 +349,7 @@ class NetworkDirectory:
                 raise UsageError(f"subnet {subnet6} overlaps with {text} of another network")
         return subnet6
 
-    def _choose(self, name: str, whole: Cidr, survey: SubnetSurvey) -> Placement:
+    def _choose(self, name: str, whole: Cidr, blocks: Sequence[Cidr]) -> Placement:
         """Choose a free subnet, if possible one that does not overlap the automatic network's.
 
         Prefers the part of the range outside the default subnet, then a block outside the range.
@@ -375,7 +366,6 @@ class NetworkDirectory:
         first = next(parts(), None)
         if first is None:
             raise UsageError(f"no free subnet is left in {whole}", hint="Specify --subnet.")
-        blocks = () if survey.outdated_hosts else survey.free_blocks
         # A chosen subnet's offset is a multiple of the range's size.
         mapped_differently = [block.subnet for block in self._former if block.offset % whole.network.size]
         subnets = [read_subnet(network.subnet) for network in self._active()]

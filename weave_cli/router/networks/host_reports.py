@@ -34,7 +34,7 @@ _MAX_EARLY_REPORTS: Final = 64
 class HostReport:
     version: int = 0
     uid: int
-    """Identifies the router process, whose successor may be an earlier release."""
+    """Identifies the router process, so that a report ends with it."""
     release: str
     running: frozenset[str] = frozenset()
     """Fingerprints of the definitions that have running containers or an exposure."""

@@ -38,12 +38,10 @@ class Placement:
 class SubnetSurvey:
     """The hosts' responses about subnets outside the address range.
 
-    free_blocks: the blocks of `list_blocks` that overlap no route on any host. outdated_hosts: hosts with
-    weave 0.2.0 or earlier, which do not support subnets outside the range.
+    free_blocks: the blocks of `list_blocks` that overlap no route on any host.
     """
 
     free_blocks: tuple[Cidr, ...] = ()
-    outdated_hosts: tuple[str, ...] = ()
 
 
 def list_blocks(whole: Cidr) -> tuple[Cidr, ...]:

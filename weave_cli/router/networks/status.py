@@ -17,20 +17,18 @@ from weave_cli.net.addresses import Cidr
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.monitor import NetworkMonitor
-from weave_cli.router.networks.peer_versions import PeerVersions
 from weave_cli.router.peers.inquiries import InquiryService
 from weave_cli.router_api.network_copies import Copy, CopyState, decode_copy, encode_copy
 from weave_cli.router_api.report.host_states import list_hosts, natural_key
 from weave_cli.router_api.report.networks import HostCopy, HostExposure, NetworkProblem, to_problem
 from weave_cli.router_api.report.reports import Report
 
-#: The inquiry topic. Releases before 0.6.0 respond with an error.
+#: The inquiry topic. Go routers do not respond.
 NETWORK_STATE: Final = "network-state"
 #: A response must fit in an inquiry message.
 _MAX_COPY_BYTES: Final = 30_000
 #: Peers serve only a few inquiries at a time, and starting a container may need one.
 _MAX_CONCURRENT_INQUIRIES: Final = 3
-_RELEASES_WITHOUT_HUBS: Final = ("0.1.", "0.2.", "0.3.", "0.4.", "0.5.")
 
 
 class NetworkStatus:
@@ -52,15 +50,12 @@ class NetworkStatus:
         self._count_free = count_free
         self._asking = asyncio.Semaphore(_MAX_CONCURRENT_INQUIRIES)
         self.feed = monitor.feed
-        self.versions = PeerVersions(node, monitor.reports, inquiries)
 
     def add_to(self, report: Report) -> None:
-        versions = self.versions.list_known()
+        versions = {peer: host.release for peer, host in self._reports.current().items()}
         if others := {format_peer_name(peer): text for peer, text in versions.items() if text != __version__}:
             report["OtherVersions"] = others
-        if problems := sorted(
-            self._list_problems(versions), key=lambda row: (row["Network"], row["NickName"])
-        ):
+        if problems := sorted(self._list_problems(), key=lambda row: (row["Network"], row["NickName"])):
             report["NetworkProblems"] = problems
 
     def list_exposures(self) -> dict[str, Mapping[str, HostExposure]]:
@@ -78,7 +73,7 @@ class NetworkStatus:
         definition = self._channel.networks.get(name)
         free = self._count_free(definition.reserved) if definition and not definition.is_removed else 0
         response = {"copy": encode_copy(copy), "count": count, "free": free}
-        # Not a state of the copy, because earlier releases would take an unknown one for a failure.
+        # Not a state of the copy: a host that excludes a network can still have an orphaned one.
         return response | {"excluded": True} if self._channel.is_excluded(name) else response
 
     async def inspect_local(self, name: str) -> HostCopy:
@@ -127,21 +122,11 @@ class NetworkStatus:
             row["freeAddresses"] = free
             row["exposure"] = report.exposures.get(name) if report else None
             return row
-        if report:
-            return self._describe(peer, Copy(CopyState.PENDING))
-        is_unsupported = latest is not None and latest.isolates_containers
-        return self._describe(peer, Copy(CopyState.UNSUPPORTED if is_unsupported else CopyState.UNKNOWN))
+        return self._describe(peer, Copy(CopyState.PENDING if report else CopyState.UNKNOWN))
 
-    def _list_problems(self, versions: Mapping[PeerName, str]) -> Iterator[NetworkProblem]:
-        problems = {peer: report.problems for peer, report in self._reports.current().items()}
-        for peer, version in versions.items():
-            if peer not in problems and version.startswith(_RELEASES_WITHOUT_HUBS):
-                names = [
-                    name for name, network in self._channel.latest.items() if network.isolates_containers
-                ]
-                problems[peer] = dict.fromkeys(names, Copy(CopyState.UNSUPPORTED))
-        for peer, copies in problems.items():
-            for name, copy in copies.items():
+    def _list_problems(self) -> Iterator[NetworkProblem]:
+        for peer, report in self._reports.current().items():
+            for name, copy in report.problems.items():
                 yield to_problem(name, self._describe(peer, copy), is_local=peer == self._us)
 
     def _describe(self, peer: PeerName, copy: Copy) -> HostCopy:

@@ -30,7 +30,7 @@ from weave_cli.router.peers.inquiry_messages import FACTS
 from weave_cli.router_api.report.duplicate_addresses import IN_USE
 from weave_cli.router_api.report.reports import Report
 
-#: The inquiry topic. weave 0.2.0 and earlier respond with an error; Go routers do not respond.
+#: The inquiry topic. Go routers do not respond.
 FREE_BLOCKS: Final = "free-blocks"
 
 
@@ -101,13 +101,13 @@ class NetworksSubsystem(Subsystem):
             nickname_of=context.node.nickname_of,
             clock=context.clock,
             pump=context.pump.run,
-            survey=lambda: survey_blocks(inquiries, whole, context.node.nickname_of),
+            survey=lambda: survey_blocks(inquiries, whole),
             list_available=addresses.list_available,
             find_mtu=upkeep.find_mtu,
         )
         self.directory.restore()
         self.monitor: NetworkMonitor = NetworkMonitor(
-            context, self.channel, on_applied=self._definitions_changed, on_sync=self._on_sync
+            context, self.channel, on_applied=self._definitions_changed, on_sync=self.directory.review_former
         )
         self.hazards = AddressHazards(
             self.channel,
@@ -145,12 +145,10 @@ class NetworksSubsystem(Subsystem):
 
     def start(self) -> None:
         self.monitor.start()
-        self.status.versions.start()
         self.duplicates.start()
 
     def stop(self) -> None:
         self.monitor.stop()
-        self.status.versions.stop()
         self.duplicates.stop()
 
     def add_to(self, report: Report) -> None:
@@ -162,10 +160,6 @@ class NetworksSubsystem(Subsystem):
     def peers_forgotten(self, names: frozenset[PeerName]) -> None:
         self.channel.peers_forgotten(names)
         self.monitor.reports.peers_forgotten(names)
-
-    def _on_sync(self) -> None:
-        self.status.versions.check_soon()
-        self.directory.review_former()
 
     def _is_following(self, peer: PeerName) -> bool:
         return self._addresses.is_reachable(peer) and self.monitor.arbiter.uses_latest(peer)
@@ -221,25 +215,16 @@ async def report_free_blocks(whole: Cidr | None) -> Mapping[str, Any]:
     return {"freeBlocks": [str(block) for block in blocks if not overlaps_any(block, routes)]}
 
 
-async def survey_blocks(
-    inquiries: InquiryService, whole: Cidr | None, nickname_of: Callable[[PeerName], str]
-) -> SubnetSurvey:
+async def survey_blocks(inquiries: InquiryService, whole: Cidr | None) -> SubnetSurvey:
     """Ask all hosts which blocks outside the range are free, since each host has its own routes."""
     if whole is None:
         return SubnetSurvey()
     responses = await inquiries.ask_all(FREE_BLOCKS)
-    received = {peer: content for peer, content in responses.items() if content is not None}
-    free = [set(_blocks(content)) for content in (await inquiries.respond(FREE_BLOCKS), *received.values())]
+    received = [content for content in responses.values() if content is not None]
+    free = [set(_blocks(content)) for content in (await inquiries.respond(FREE_BLOCKS), *received)]
     return SubnetSurvey(
         free_blocks=tuple(
             block for block in list_blocks(whole) if all(str(block) in blocks for blocks in free)
-        ),
-        outdated_hosts=tuple(
-            sorted(
-                nickname_of(peer) or format_peer_name(peer)
-                for peer, content in received.items()
-                if "freeBlocks" not in content
-            )
         ),
     )
 

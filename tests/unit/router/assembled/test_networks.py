@@ -8,7 +8,6 @@ from tests.fakes.names import lookup
 from tests.unit.router.assembled.hosts import ApiError, eventually, find_devices, settle
 from weave_cli.base.names import IPV6_OPTION
 from weave_cli.net.addresses import parse_cidr
-from weave_cli.router.networks import host_reports
 from weave_cli.router.networks.subsystem import FREE_BLOCKS
 
 _SHOP = find_devices("shop")
@@ -57,10 +56,10 @@ async def test_larger_subnet_that_was_defined_apart_is_refused_with_the_reason(m
     assert await other.allocate("_", "10.48.0.0/28")
 
 
-async def test_host_of_an_early_release_keeps_a_new_subnet_inside_the_range(mesh):
+async def test_host_that_reports_no_free_blocks_keeps_a_new_subnet_inside_the_range(mesh):
     host, old = await mesh.launch(2)
     del old.router._peers.inquiries.handlers[FREE_BLOCKS]
-    assert "upgrade host2, then create shop again" in await host.call("PUT", "/network/shop")
+    assert "No private subnet outside the range is free" in await host.call("PUT", "/network/shop")
 
 
 async def test_network_survives_a_power_failure_and_keeps_its_names_apart(mesh):
@@ -243,13 +242,12 @@ async def test_duplicate_address_is_reported_until_a_host_denies_it_or_is_silent
     await eventually(lambda: not list_duplicates(host), 5)
 
 
-async def test_release_of_a_host_without_reports_is_asked_for(mesh, monkeypatch):
+async def test_release_of_another_host_comes_from_its_report(mesh, monkeypatch):
     (host,) = await mesh.launch(1)
     (old,) = mesh.add_hosts(1)
-    monkeypatch.setattr(host_reports.HostReports, "_merge", lambda *_: None)
-    monkeypatch.setattr("weave_cli.router.peers.inquiries.__version__", "0.5.0")
+    monkeypatch.setattr("weave_cli.router.networks.monitor.__version__", "0.10.3")
     await old.start(host.address)
-    assert await eventually(lambda: host.report().get("OtherVersions")) == {old.peer: "0.5.0"}
+    await eventually(lambda: host.report().get("OtherVersions", {}).get(old.peer) == "0.10.3")
 
 
 async def test_network_with_ipv6_needs_a_minimum_mtu(mesh):

@@ -29,10 +29,9 @@ class Router:
         whole: Cidr | None = RANGE,
         default: Cidr | None = None,
         free: Sequence[str] = (),
-        outdated_hosts: Sequence[str] = (),
     ) -> None:
         """free: blocks outside the range that are free on all hosts."""
-        survey = SubnetSurvey(free_blocks=tuple(map(parse_cidr, free)), outdated_hosts=tuple(outdated_hosts))
+        survey = SubnetSurvey(free_blocks=tuple(map(parse_cidr, free)))
         self.store = store or MemoryStore()
         self.peers = FakeDirectory({US: "host1", A: "host2"})
         self.channel = NetworkChannel(

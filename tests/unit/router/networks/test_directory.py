@@ -16,7 +16,7 @@ from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 
 @pytest.fixture
 def router() -> Router:
-    return Router(outdated_hosts=("host2",))  # all subnets must be inside the range
+    return Router()  # no block outside the range is free
 
 
 def test_chosen_subnets_are_distinct(router: Router) -> None:
@@ -50,7 +50,6 @@ def test_subnets_outside_the_default_subnet_are_preferred() -> None:
         ("shop", "10.33.2.0/24", "already exists, with subnet 10.33.1.0/24"),
         ("other", "10.33.1.128/25", "overlaps with 10.33.1.0/24"),
         ("other", "10.33.0.0/16", "overlaps with 10.33.1.0/24"),
-        ("other", "10.99.0.0/16", "not inside the range 10.32.0.0/12"),
         ("other", "10.0.0.0/8", "not inside the range"),
         ("two words", "", "invalid network name"),
     ],
@@ -125,14 +124,6 @@ def test_concurrent_creation_yields_distinct_subnets() -> None:
         first.create(f"one{number}")
         second.create(f"other{number}")
     assert len({subnet for _, subnet in (*first.active(), *second.active())}) == 20
-
-
-def test_outdated_host_forces_subnets_inside_the_range() -> None:
-    router = Router(free=("10.48.0.0/12",), outdated_hosts=("host2", "host3"))
-    assert "require this: upgrade host2, host3, then create shop again" in router.create("shop")
-    assert parse_cidr(router.active()[0][1]).address in RANGE.network
-    with pytest.raises(UsageError, match=r"not inside the range .* 0\.2\.0 and earlier .*on host2, host3"):
-        router.create("other", "10.99.0.0/16")
 
 
 def test_subnet_is_inside_the_range_if_no_block_outside_is_free() -> None:
