@@ -33,10 +33,10 @@ from weave_cli.attach.addresses.states import State
 from weave_cli.attach.addresses.table import ContainerAddress
 from weave_cli.base.directories import make_directory
 from weave_cli.base.errors import StoreError
-from weave_cli.base.names import PLUGIN_STATE
 from weave_cli.daemon.sqlite_wal import reserve_log
 from weave_cli.net.addresses import Cidr, format_address, is_address6, parse_address6
 from weave_cli.net.network_config import NetworkConfig
+from weave_cli.plugin.journal_formats import add_missing_columns, move_from_old_location
 from weave_cli.plugin.multicast_routes import MulticastRoute
 
 log = logging.getLogger(__name__)
@@ -73,7 +73,7 @@ CREATE TABLE IF NOT EXISTS names (
 CREATE TABLE IF NOT EXISTS facts (name TEXT PRIMARY KEY, value TEXT NOT NULL);
 """
 
-#: `realm` holds the key of an isolated network. Column names must stay readable by 0.2.0 and earlier.
+#: `realm` holds the key of an isolated network. The last release uses these names after a rollback.
 _COLUMNS: Final = "driver, multicast, realm, mtu, is_guess, multicast_fallback, is_internal"
 _ROUTE_COLUMNS: Final = {MulticastRoute.EXACT: "has_route", MulticastRoute.FALLBACK: "has_fallback_route"}
 
@@ -101,7 +101,7 @@ class Journal:
         self._path = path
         with _translated_errors(f"open {path}"):
             make_directory(Path(path).parent, mode=0o755)
-            _move_from_old_location(Path(path))
+            move_from_old_location(Path(path))
             try:
                 self._database = _open(path)
             except sqlite3.DatabaseError as error:
@@ -217,7 +217,7 @@ class Journal:
             for table in ("container_addresses", "container_macs", "yielded_addresses", "container_names"):
                 self._database.execute(f"DELETE FROM {table} WHERE container = ?", (container,))
             for entry in entries:
-                # Several tables, because 0.4.0 cannot write the first one if it has more columns.
+                # Several tables, because 0.10.3 cannot write the first one if it has more columns.
                 self._database.execute("INSERT INTO container_addresses VALUES (?, ?, ?, ?, ?)", entry[:5])
                 row = (container, entry.network, entry.mac)
                 self._database.execute("INSERT INTO container_macs VALUES (?, ?, ?)", row)
@@ -306,21 +306,6 @@ class Journal:
             return self._database.execute(query, values).fetchall()
 
 
-def _move_from_old_location(path: Path) -> None:
-    """Move the database of an earlier release into the plugin's own directory.
-
-    0.1.0 and early builds of 0.2.0 kept the database in the same directory as the router's.
-    """
-    old_path = path.parent.parent / path.name
-    if path.parent.name != PLUGIN_STATE or path.exists() or not old_path.is_file():
-        return
-    # Move the main file last, so that the next start finishes the move after a crash.
-    for suffix in ("-shm", "-wal", ""):
-        file = Path(f"{old_path}{suffix}")
-        if file.is_file() and not file.is_symlink():
-            file.rename(f"{path}{suffix}")
-
-
 def _open(path: str) -> sqlite3.Connection:
     # isolation_level None: every statement is its own transaction.
     database = sqlite3.connect(path, isolation_level=None, timeout=2.0)
@@ -330,31 +315,12 @@ def _open(path: str) -> sqlite3.Connection:
         if verdict != "ok":
             raise sqlite3.DatabaseError(verdict)
         database.executescript(_SCHEMA)
-        _migrate(database)
+        add_missing_columns(database)
         reserve_log(database, path)
     except BaseException:
         database.close()
         raise
     return database
-
-
-def _migrate(database: sqlite3.Connection) -> None:
-    """Add columns that databases of earlier releases lack."""
-    for table, column in (
-        ("networks", "realm TEXT NOT NULL DEFAULT ''"),
-        ("networks", "mtu INTEGER NOT NULL DEFAULT 0"),
-        ("networks", "is_guess INTEGER NOT NULL DEFAULT 0"),
-        ("networks", "multicast_fallback INTEGER NOT NULL DEFAULT 0"),
-        ("networks", "is_internal INTEGER NOT NULL DEFAULT 0"),
-        ("endpoints", "has_fallback_route INTEGER NOT NULL DEFAULT 0"),
-        ("endpoints", "interface TEXT NOT NULL DEFAULT ''"),
-        ("endpoints", "address6 TEXT NOT NULL DEFAULT ''"),
-        ("endpoints", "mac TEXT NOT NULL DEFAULT ''"),
-        ("addresses", "is_kept INTEGER NOT NULL DEFAULT 0"),
-    ):
-        present = {row[1] for row in database.execute(f"PRAGMA table_info({table})")}
-        if column.split()[0] not in present:
-            database.execute(f"ALTER TABLE {table} ADD COLUMN {column}")
 
 
 def _rename_corrupt(path: str) -> None:

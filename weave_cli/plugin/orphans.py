@@ -25,9 +25,9 @@ from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.engine.facts import read_endpoints
 from weave_cli.engine.lookup import list_container_rows
 from weave_cli.net.addresses import parse_address6, parse_cidr
-from weave_cli.net.container_isolation import isolates_containers
-from weave_cli.net.network_config import MULTICAST_FALLBACK_OPTION, default_config, parse_config
+from weave_cli.net.network_config import default_config, parse_config
 from weave_cli.plugin.journal import Journal
+from weave_cli.plugin.journal_formats import review_network
 from weave_cli.plugin.lost_interfaces import restore_interfaces
 from weave_cli.plugin.protocol import Reply
 from weave_cli.plugin.veth_pairs import VethPairs
@@ -178,13 +178,7 @@ class Cleaner:
     def _record_options(self, networks: Collection[DockerNetwork]) -> None:
         """Record options of networks that were created on another host or before the journal existed."""
         for network in networks:
-            known = self._journal.find_network(network.id)
-            if known is not None and isolates_containers(network.options) and not known.isolates_containers:
-                known = None  # an earlier release could not parse the options, and recorded the defaults
-            if known and not known.has_multicast_fallback and MULTICAST_FALLBACK_OPTION in network.options:
-                known = known._replace(is_guess=True)  # 0.6.0 ignored that option
-            if known and network.is_internal and not known.is_internal:
-                known = known._replace(is_guess=True)  # 0.10.1 and earlier did not record that
+            known = review_network(self._journal.find_network(network.id), network)
             if network.driver not in self._drivers or (known is not None and not known.is_guess):
                 continue
             try:
