@@ -12,7 +12,7 @@ from tests.lab.launch.containers import DAEMONS, LIMIT_S, ON_SHOP, RUN, SLEEP, l
 from tests.lab.operations import address, names, report, start, wait_for_connections, write_password
 from tests.lab.other_builds import DIRECTORY, OTHER, install_release, install_release_environment
 from tests.lab.queries import enter
-from tests.lab.stored_config import read_effective
+from tests.lab.stored_config import CONFIG, read_effective
 from tests.lab.systemd import boot_with_systemd
 from tests.releases import RELEASES
 
@@ -59,6 +59,7 @@ def test_a_mesh_of_the_last_release_is_upgraded_host_by_host(spare_pair):
     _check_echo(home)
     versions = _read_versions(home)
     assert versions["router"] != weave_cli.__version__ and versions["outdated"] == _ALL
+    _check_rollback(home, server, added_names)
 
     for host, upgrade in ((home, "weave relaunch"), (server, "weave stop && weave launch --resume")):
         name = report(host)["Router"]["Name"]
@@ -79,6 +80,22 @@ def test_a_mesh_of_the_last_release_is_upgraded_host_by_host(spare_pair):
     wait_for_ping(home, "new", "echo", timeout=60)
     wait_for_ping(server, "echo", addresses["resting"], timeout=60)
     wait_for_ping(home, "attached", addresses["proxied"], timeout=60)
+
+
+def _check_rollback(host, peer, added_names):
+    """The upgrade fails at the plugin, when the new router has already run on the stored data."""
+    before = _read_versions(host), host.run("docker ps -q --filter label=works.weave"), read_effective(host)
+    config = host.run(f"cat {CONFIG}/config.json")
+    failed = host.sh("WEAVEPLUGIN_DOCKER_ARGS='-e PYTHONHOME=/missing' weave relaunch", timeout=LIMIT_S)
+    assert failed.status == 1 and "The router was rolled back" in failed.stderr, failed
+    after = _read_versions(host), host.run("docker ps -q --filter label=works.weave"), read_effective(host)
+    assert (after, host.run(f"cat {CONFIG}/config.json")) == (before, config)
+    wait_for_connections(host, 1, timeout=60)
+    _wait_for_names(host, added_names)
+    _check_echo(host)
+    used = {address(host, "client"), address(peer, "echo")}
+    assert start(host, "after", f"--net=shop $({OTHER} dns-args)") not in ("", *used)
+    wait_for_ping(host, "after", "echo", timeout=60)
 
 
 def _populate(host, echo_address):
