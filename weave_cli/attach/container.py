@@ -194,7 +194,7 @@ def find_present(
     docker_addresses = {cidr.network: cidr for cidr in read_docker_guest_addresses(pid)}
     if not docker_addresses:
         return {}
-    # 0.1.0 and early builds of 0.2.0 attached such containers anyway; leave those as they are.
+    # A container that is already attached in such a subnet is left as it is.
     attached = {cidr.network for cidr in read_guest(pid) or ()}
     present: dict[AddressSpec, Cidr] = {}
     for spec in specs:

@@ -125,7 +125,7 @@ SWARM_SOCKET: Final = "weave-swarm.sock"
 MULTICAST_OPTION: Final = "works.weave.multicast"
 ISOLATED_OPTION: Final = "works.weave.isolated"
 SHARED_KEY_OPTION: Final = "works.weave.network"
-#: The IPv6 subnet of a `weave network`. It is a driver option, which early builds of 0.2.0 forward unchanged.
+#: The IPv6 subnet of a `weave network`. It is a driver option in stored definitions.
 IPV6_OPTION: Final = "works.weave.ipv6-subnet"
 #: The ranges of `weave network create --ip-range`: see net/ip_ranges.py.
 IP_RANGE_OPTION: Final = "works.weave.ip-range"

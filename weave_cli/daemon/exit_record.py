@@ -1,8 +1,6 @@
 """The last log line of a daemon that exits with an error, from which `weave launch` reports the cause.
 
-    FATA: 2026/12/20 21:21:49.380032 exit: {"code": "usage", "message": "invalid port: 0", "hint": null}
-
-Daemons up to 0.2.0 write no such line. That needs no fallback, because a command starts only its own build.
+FATA: 2026/12/20 21:21:49.380032 exit: {"code": "usage", "message": "invalid port: 0", "hint": null}
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@ run: the resumer. When it is started, it launches the stored configuration and r
 commands ignore it. It uses no volume, and Docker does not start it after a reboot.
 
 If another build was stopped, it holds copies of its containers instead, passwords included, in a file that
-only root can read. Before 0.4.0, it always did.
+only root can read.
 """
 
 from __future__ import annotations

@@ -103,7 +103,7 @@ def take_snapshot(state: HostState) -> Snapshot:
     running: set[Section] = {*filter(state.find_running, COMPONENTS)}
     if state.managed and state.managed.is_enabled:
         running.add("swarm-plugin")
-    # An interrupted install-service of 0.4.0 leaves units, while the containers keep running.
+    # Units can be left over while the containers keep running.
     has_unused_units = "router" in running and not state.services
     return Snapshot(
         config=_find_applied_config(state),

@@ -250,7 +250,7 @@ def list_unused(cidrs: Iterable[Cidr], in_use: Iterable[Cidr]) -> list[Cidr]:
 def check_assignable(specs: Iterable[AddressSpec]) -> None:
     """Raise UsageError for a fixed address that cannot be assigned to a container or host.
 
-    Commands that remove addresses skip this check: 0.1.0 and early builds of 0.2.0 could assign them.
+    Commands that remove addresses skip this check: a container or the host may still have one.
     """
     for spec in specs:
         if isinstance(spec, Fixed) and (kind := _find_special(spec.cidr)) is not None:

@@ -1,11 +1,12 @@
 """How a network of `weave network create --isolate-containers` is marked. No I/O.
 
-weave 0.5.0 and earlier attach no filters and ignore unknown options. Three marks keep their containers off:
+The three marks are stored in definitions and in Docker. They keep off the containers of 0.5.0 and earlier,
+which attach no filters, and which can still reach the mesh through a router that accepts them:
 
 - Their plugins reject the value of the driver option, so they cannot create the Docker network. Their routers
   still store and relay the definition.
 - The key differs from that of an ordinary network with this name, so an outdated copy has another VNI.
-- They reject the ID of the address pool, which Docker stores. After a downgrade no container gets an address.
+- They reject the ID of the address pool, which Docker stores.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from weave_cli.base.names import ISOLATED_OPTION
 ISOLATE_CONTAINERS: Final = "containers"
 #: Followed by the network's name.
 KEY_PREFIX: Final = "isolate-containers:"
-#: Earlier releases quote it in their error.
+#: Docker stores it as part of the ID.
 POOL_ID_SUFFIX: Final = "-needs-weave-0.6.0-or-later"
 
 

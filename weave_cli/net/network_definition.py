@@ -24,8 +24,7 @@ from weave_cli.net.container_isolation import isolates_containers, list_restrict
 from weave_cli.net.ip_ranges import find_ip_range
 
 MAX_VERSION: Final = (1 << 63) - 1
-#: Limit for known names and for names in a message, including tombstones. weave 0.2.0 and earlier close the
-#: connection if a message has more.
+#: Limit for known names and for names in a message, including tombstones. All hosts need the same one.
 MAX_NETWORKS: Final = 1024
 #: Seconds until the name of a removed network expires.
 TOMBSTONE_S: Final = 7 * 86400

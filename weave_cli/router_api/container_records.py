@@ -128,7 +128,7 @@ def format_record(record: ContainerRecord) -> ContainerData:
     }
     if record.project:
         data["Project"] = record.project
-    if record.health is Health.STOPPING:  # weave 0.3.0 rejects a health that it does not know
+    if record.health is Health.STOPPING:  # in the protocol, this is a key of its own
         data["Health"] = Health.UNHEALTHY.value
         data["Stopping"] = True
     return data

@@ -52,7 +52,7 @@ def confirm_upstream(settings: Settings, servers: Sequence[str], reporter: Repor
     if not _wait_for_upstream(settings, servers):
         reporter.notice(
             f"WARNING: weaveDNS does not forward to {listed} yet, because the plugin is stopped or a daemon"
-            " is from an earlier release. Run 'weave relaunch' before you restart Docker."
+            " runs another build. Run 'weave relaunch' before you restart Docker."
         )
     elif any(map(side_effects.responds, servers)):
         reporter.notice(f"weaveDNS forwards other names to {listed}, which containers have used until now.")

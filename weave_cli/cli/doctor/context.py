@@ -122,7 +122,7 @@ def read_context(settings: Settings) -> CheckContext:
         plugin = plugin or lookup.find_our_container(client, PLUGIN_CONTAINER)
         proxy = lookup.find_our_container(client, PROXY_CONTAINER)
         managed = lookup.find_managed(client)
-        config = find_config(client, settings)  # earlier releases stored none
+        config = find_config(client, settings)  # the file may be lost
         with suppress(HostError):  # systemd does not respond
             pending = () if router_hangs else read_pending(client, settings)  # it calls the router
     except StoreError as error:

@@ -32,11 +32,11 @@ class PeerFacts:
     overlaps: tuple[tuple[Cidr, str], ...] = ()
     """The host's routes that overlap with the address range, with their devices."""
     addresses: tuple[str, ...] = ()
-    """The addresses of the host itself, as it reports them. Empty before 0.6.0."""
+    """The addresses of the host itself, as it reports them."""
     responds: bool = False
     """Whether the host responds to inquiries."""
     is_limited: bool = False
-    """Whether the host has `--only-networks`. False before 0.10.0."""
+    """Whether the host has `--only-networks`. 0.9.0 does not send this key."""
 
 
 def read_peers(settings: Settings) -> Iterator[PeerFacts]:

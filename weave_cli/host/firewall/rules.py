@@ -150,7 +150,7 @@ RULES: Final = """
 -A WEAVE-OUTPUT {to_overlay}-m conntrack ! --ctstate DNAT -j WEAVE-STRAY
 
 # Without a route to a network, its packets would leave unencrypted by the default route. Only chains that
-# 0.10.3 also has jump here, so a rollback disables this chain.
+# the last release also has jump here, so a rollback disables this chain.
 :WEAVE-STRAY  if to_overlay
 -A WEAVE-STRAY -o {inner_device} -j RETURN
 # Real machines may have the same addresses, even hosts of the mesh.

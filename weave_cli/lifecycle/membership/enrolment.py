@@ -1,7 +1,7 @@
 """Chooses the secret of a launch, joins with a token, and keeps a member in its mesh.
 
 The secret reaches the router in the same way as a password. A member has a second copy in network.json, from
-which a lost configuration is recovered, and which keeps it encrypted after a downgrade to 0.3.0.
+which a lost configuration is recovered.
 
 A member does not join again: `--join` only starts its stopped daemons, and tries the token's addresses if the
 host is not connected. A stopped host that was launched with a password instead of a token needs an unexpired
@@ -118,7 +118,7 @@ class Enrolment:
         """Return `new` with its password and the mesh's options. Changes nothing.
 
         The password of a host that joins is empty until `redeem`.
-        is_launch: also accept what the launch of 0.3.0 accepted, unlike `weave relaunch`.
+        is_launch: the command is a launch, which accepts more than `weave relaunch` does.
         """
         if self._token is not None and not (old.is_member and self._read_members()):
             return self._ask_inviter(self._token, new)

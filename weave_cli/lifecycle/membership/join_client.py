@@ -67,7 +67,7 @@ class JoinClient:
     """The client that redeems a join token at the inviting host.
 
     `address` is where the inviter has responded, or the IP address from which it has dialled this host.
-    `peer_name` is its name; empty before 0.6.0.
+    `peer_name` is its name, or empty.
     """
 
     def __init__(self, token: Token, nickname: str, source: str | None, key_seed: bytes = b"") -> None:

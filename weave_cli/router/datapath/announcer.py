@@ -9,7 +9,7 @@ Running `weave expose` still attracts the containers that already use the addres
 a container uses whichever host responds last.
 
 An outage of 10 to 60 s goes unnoticed if the other host is reached through a relay. That host then waits up
-to 32 s for the next repetition. Containers that have run since before 0.9.0 get no repetitions.
+to 32 s for the next repetition. A port whose alias lacks the addresses gets no repetitions.
 """
 
 from __future__ import annotations

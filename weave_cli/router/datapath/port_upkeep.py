@@ -1,6 +1,6 @@
 """Sets and restores the flags of bridge ports, and notices ports that leave their bridge.
 
-This also guards the ports that weave did not create, or that a release before 0.3.0 created.
+This also guards the ports that weave did not create.
 Docker adds a port to its bridge well before the container runs, so following the kernel's events is enough.
 """
 

@@ -21,7 +21,7 @@ from weave_cli.router.mesh.failure_detector import RESTART_S
 _RENEW_S: Final = 5.0
 #: The first request to a new router can get lost while routes change. The interval doubles up to _RENEW_S.
 _FIRST_RETRY_S: Final = 0.25
-#: How long the first list waits for hosts that had no containers. Older routers never respond.
+#: How long the first list waits for hosts that had no containers. Go routers never respond.
 _RESPONSE_S: Final = 2.0
 #: How long after its last confirmation a listing is held: at least a minute of silence.
 _HOLD_S: Final = 60.0 + _RENEW_S

@@ -1,7 +1,7 @@
 """Connects discovery to the mesh, the store and the sockets.
 
-Labels do not travel with the container records: those reach every host and its report, and weave 0.3.0 drops
-unknown fields when it relays them. Instead, a host that serves a network subscribes to each host directly.
+Labels do not travel with the container records: those reach every host and its report. Instead, a host that
+serves a network subscribes to each host directly.
 """
 
 from __future__ import annotations

@@ -57,7 +57,7 @@ class NameRoutes:
     async def records(self, request: web.Request) -> web.Response:
         if not accepts_json(request):
             return web.Response(status=405)
-        with_ipv6 = read_flag(await read_form(request), "ipv6")  # clients up to 0.2.0 fail on IPv6
+        with_ipv6 = read_flag(await read_form(request), "ipv6")  # Weave Net's clients expect IPv4
         records = [
             {
                 "ContainerID": record.container_id,

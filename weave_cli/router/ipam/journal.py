@@ -24,7 +24,7 @@ log = logging.getLogger(__name__)
 
 _GENERATION_KEY: Final = "share_generation"
 _LEASE_KEY: Final = "lease"
-#: Since 0.7.0: addresses that were used as fixed ones, oldest first, separated by spaces.
+#: Addresses that were used as fixed ones, oldest first, separated by spaces.
 _FIXED_KEY: Final = "fixed_addresses"
 #: Since 0.11.0: set in a backup, and kept after its restoration until the ring is known to be current.
 _BACKUP_KEY: Final = "is_backup"
@@ -92,7 +92,7 @@ class SqliteJournal:
         self._ring_on_disk = RingOnDisk(Range(start, end), seeds, {entry.token: entry for entry in entries})
         ring = Ring(Range(start, end), entries, seeds)
         if self._us is not None and self._ring is None and _find_share(ring, self._us) != self._copied_share:
-            # weave 0.2.0 and earlier do not maintain the copy. The next commit writes it.
+            # The copy is lost, or the database is from 0.2.0, which had none. The next commit writes it.
             self._ring = ring
             self._copied_share = None
         return SavedState(ring, self._holdings(), self._load_fixed(), self.is_restored())

@@ -246,7 +246,7 @@ class Merging(Gossiper):
             self._vote.announce()
         if self.is_voting:
             return
-        if self._vote.has_older_neighbour():  # the leader may be an older router too
+        if self._vote.has_older_neighbour():  # the leader may be a Go router too
             self._vote.outrank(other)
         elif self._find_leader(other.members) == self._us:
             if other.is_offered and self._vote.is_outranked(other) and not self._find_obstacle(other.members):

@@ -38,7 +38,7 @@ _STATE: Final = StructOf(
 )
 _RANGE: Final = StructOf("Range", (("Start", UINT), ("End", UINT)))
 _RESERVE: Final = StructOf("reserve", (("Start", UINT), ("PrefixLen", UINT), ("Count", UINT), ("Keep", UINT)))
-#: Go routers and releases before 0.6.0 skip the last field, and read an ordinary space request.
+#: Go routers skip the last field, and read an ordinary space request.
 _RESERVE_REQUEST: Final = StructOf("Range", (("Start", UINT), ("End", UINT), ("Reserves", SliceOf(_RESERVE))))
 #: More than there can be networks.
 _MAX_RESERVES: Final = 2048

@@ -65,7 +65,7 @@ class _Request:
     """An unanswered request."""
 
     demands: Mapping[Cidr, Demand]
-    #: The part of the first subnet that older routers serve.
+    #: The part of the first subnet that Go routers serve.
     window: Range
     deadline: float
     #: Our own free addresses in the window when the request was sent.
@@ -93,7 +93,7 @@ class Reserves:
         self._requests: dict[PeerName, _Request] = {}
         #: What each donor had in a subnet when it denied a request, and how much it was to keep.
         self._denials: dict[tuple[Cidr, PeerName], tuple[Holding, int]] = {}
-        #: The windows in which older routers had nothing free.
+        #: The windows in which Go routers had nothing free.
         self._empty_windows: dict[Cidr, list[Range]] = {}
         #: Donors that did not respond in time are asked last.
         self._slow: set[PeerName] = set()
@@ -251,7 +251,7 @@ class Reserves:
             self.wake(now)
             return
         part = next(rank_parts(subnet, untried))
-        # Older routers grant up to half of the window. It has at least two addresses, because a request for
+        # Go routers grant up to half of the window. It has at least two addresses, because a request for
         # a single one would take it from a stopped container.
         window = Range(part.end - max(2, min(part.size, 2 * demand.size)), part.end)
         if self._allocator.sender.ask_for_reserves(donor, window, demands):

@@ -18,7 +18,7 @@ from weave_cli.router.ipam.interfaces import Messenger
 
 log = logging.getLogger(__name__)
 
-#: Releases before 0.7.0 repeat a denied request after 5 s.
+#: Go routers repeat a denied request after 5 s.
 _REPEAT_S: Final = 12.0
 
 
@@ -84,7 +84,7 @@ class Donor:
 
     def serve(self, wanted: Range, requester: PeerName, now: float, *, is_for_reserve: bool) -> None:
         messenger = self._messenger
-        part = self._pool.narrow(wanted)  # earlier releases ignore `--ip-range`
+        part = self._pool.narrow(wanted)  # Go routers ignore `--ip-range`
         if self._has_only_fixed(part) and (is_for_reserve or not self._is_repeat(requester, part, now)):
             messenger.sender.respond(requester, [wanted], now)
         elif messenger.lease.is_ephemeral and self._pool.has_free(part):

@@ -22,7 +22,7 @@ _ID_LENGTH: Final = 12
 class _Host(NamedTuple):
     """A host in the list of members."""
 
-    #: Empty for Weave Net and earlier versions.
+    #: Empty for Weave Net.
     key: str
     #: UNKNOWN_PEER until an invited host connects.
     name: PeerName

@@ -1,7 +1,6 @@
 """Gossip channel `ipv6`: informs all hosts that some of them are connected over IPv6.
 
-Only then do hosts add their IPv6 VXLAN devices, and dial IPv6 addresses when IPv4 fails. Releases before
-0.7.0 also lower their MTU by 20.
+Only then do hosts add their IPv6 VXLAN devices, and dial IPv6 addresses when IPv4 fails.
 """
 
 from __future__ import annotations

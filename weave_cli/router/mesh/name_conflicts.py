@@ -218,7 +218,7 @@ def encode_conflicts(seen: Mapping[NameConflict, float], now: float) -> str:
 def _encode_address(key: str, ip: str) -> dict[str, str]:
     """Encode an IP address as message fields, with a separate key for IPv6.
 
-    weave 0.2.0 closes the connection if the original key holds anything but an IPv4 address.
+    The receiver closes the connection if the original key holds anything but an IPv4 address.
     """
     return {key: "0.0.0.0", f"{key}6": ip} if is_ipv6(ip) else {key: ip}
 

@@ -57,7 +57,7 @@ class _Contest(NamedTuple):
 
     ours: _Users
     theirs: _Users
-    #: Hosts with earlier releases, which do not report their definition, may use the later one.
+    #: Hosts whose report has not arrived may use the later one.
     has_unknown_users: bool
     adds_restriction: bool
 
@@ -240,7 +240,7 @@ class NetworkArbiter:
         return copy is None or (copy.has_stopped and not copy.running)
 
     def _restore_removed(self, now: float) -> None:
-        """Undo removals for hosts with earlier releases, and for a container that started at that moment."""
+        """Undo removals for hosts without a report, and for a container that started at that moment."""
         for name, definition in list(self._channel.removed.items()):
             is_orphaned = self.find_copy(name).state is CopyState.ORPHANED and self._is_present(
                 name, definition

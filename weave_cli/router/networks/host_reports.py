@@ -1,7 +1,7 @@
 """The gossip channel `network-hosts` (docs/protocol/overlay.md#network-reports). No I/O.
 
 Each host reports its version of weave, the definitions that its containers use, its exposures, and the
-networks that it cannot apply. It is a separate channel, so that earlier releases relay it unchanged.
+networks that it cannot apply.
 """
 
 from __future__ import annotations

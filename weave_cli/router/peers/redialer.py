@@ -6,7 +6,7 @@ it interrupts sleeve for a few round trips.
 
 Short outages delay a connection if they hit each retransmission, although packets arrive in between. Only the
 sender sees this backoff. If it has accepted the connection, it may have no address to dial, so it also asks
-the other end over UDP; routers before 0.10.2 ignore that. It must not close the connection instead: UDP may
+the other end over UDP. It must not close the connection instead: UDP may
 still carry the containers' traffic while TCP is blocked, and the other end may have no reason to dial.
 """
 

@@ -197,7 +197,7 @@ def _describe_side(side: MeshSide) -> str:
     if not side.addresses and side.obstacle is MergeObstacle.OWNER_AWAY:
         return "an unreachable host that may have containers"
     if not side.addresses and side.obstacle is MergeObstacle.OLDER_ROUTER:
-        return "a host that runs Weave Net or a release before 0.5.0"
+        return "a host that runs Weave Net"
     return f"{format_count(side.addresses, 'address')} in use"
 
 

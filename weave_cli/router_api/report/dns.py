@@ -62,15 +62,13 @@ class Dns(TypedDict):
     TTL: int
     Entries: list[DnsEntry] | None
     Containers: NotRequired[list[DnsContainer]]
-    """The container records; absent in reports of 0.2.0 and earlier."""
+    """The container records."""
     FormerContainers: NotRequired[list[DnsContainer]]
     """The last records of routers that have left or just restarted; present only if there are any."""
     Services: NotRequired[list[DnsService]]
-    """Absent in reports of 0.8.0 and earlier."""
     HiddenContainers: NotRequired[list[HiddenContainer]]
-    """Absent in reports of 0.9.0 and earlier."""
     ListedNetworks: NotRequired[list[DnsNetwork]]
-    """Only on a host with `--only-networks`; absent in reports of 0.9.0."""
+    """Only on a host with `--only-networks`."""
 
 
 def list_live_names(dns: Dns) -> Iterator[DnsEntry]:
@@ -87,7 +85,7 @@ Key = tuple[str, str, str]
 
 @dataclass(slots=True, kw_only=True)
 class NamedAddress:
-    """One address of a container. Texts are empty if unknown, as for containers on hosts of 0.2.0."""
+    """One address of a container. Texts are empty if unknown, as on hosts with Weave Net."""
 
     network: str = ""
     service: str = ""

@@ -32,7 +32,7 @@ def make_key(bridge: str, address: int) -> str:
 
 
 def make_mac_key(bridge: str, mac: str) -> str:
-    """Identifies a MAC address in a network. Routers before 0.5.0 never report one as in use."""
+    """Identifies a MAC address in a network."""
     return f"{bridge}{MAC_SEPARATOR}{mac}"
 
 

@@ -75,14 +75,14 @@ class Meshes(TypedDict):
 
 
 class FailureFields(TypedDict):
-    """The machine-readable form of a connection error. Added in 0.3.0; read it through connections.py."""
+    """The machine-readable form of a connection error. Read it through connections.py."""
 
     ErrorCode: NotRequired[str]
     """A `base.connection_failures.FailureCode`."""
     ClockSkew: NotRequired[int]
     """With the code `clock-skew`: the peer's clock minus ours, in seconds."""
     Meshes: NotRequired[Meshes]
-    """With the code `seed-mismatch`. Added in 0.5.0."""
+    """With the code `seed-mismatch`."""
 
 
 class FallbackCode(StrEnum):
@@ -132,14 +132,14 @@ class LocalConnection(FailureFields):
     RetrySeconds: NotRequired[int]
     """Time until the next attempt to connect."""
 
-    # Added in 0.3.0; read them through connections.py. Targets have Error, connections the other keys.
+    # Read these through connections.py. Targets have Error, connections the other keys.
     Error: NotRequired[str]
     """Why the last attempt failed; empty if none did."""
     Peer: NotRequired[PeerLabel]
     Encrypted: NotRequired[bool]
     Fallback: NotRequired[OverlayFallback]
     SleeveDown: NotRequired[bool]
-    """Only the kernel overlay works, so the peer cannot relay. Added in 0.10.1."""
+    """Only the kernel overlay works, so the peer cannot relay."""
     HasLeft: NotRequired[bool]
     """The target's host has left the mesh with `weave reset`."""
     UsesOtherFamily: NotRequired[bool]

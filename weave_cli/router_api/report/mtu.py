@@ -1,4 +1,4 @@
-"""The part of the router's report about the MTU. Added in 0.7.0."""
+"""The part of the router's report about the MTU."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class MtuReport(TypedDict):
     LoweredFor: str
     """The nickname or peer name of the host that allows no more; empty if there is none."""
     Wanted: NotRequired[int]
-    """The MTU that this host would use if running containers allowed it. Since 0.8.0, like the next two."""
+    """The MTU that this host would use if running containers allowed it."""
     Narrowest: NotRequired[int]
     """The MTU that would fit all of this host's paths."""
     Kept: NotRequired[int]

@@ -1,6 +1,6 @@
 """What runs on which host, and what is lost with a host. No I/O.
 
-Only containers on weave networks are known. Weave Net and releases up to 0.2.0 publish nothing but DNS names.
+Only containers on weave networks are known. Weave Net publishes nothing but DNS names.
 """
 
 from __future__ import annotations

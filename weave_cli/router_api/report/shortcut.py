@@ -32,4 +32,4 @@ class ShortcutReport(TypedDict):
     """How many pairs of source and destination MAC address bypass a bridge."""
     Obstacles: list[ShortcutObstacle]
     IsUnneeded: NotRequired[bool]
-    """Present while the shortcut does not run because the host does not filter bridges. Since 0.9.0."""
+    """Present while the shortcut does not run because the host does not filter bridges."""

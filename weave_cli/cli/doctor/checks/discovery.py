@@ -92,7 +92,7 @@ def list_problems(status: DiscoveryStatus) -> Iterator[Finding]:
             "discovery.hosts",
             f"{subject} has no labels from {hosts}",
             why="their containers are not listed" if status["ready"] else "the list is not served yet",
-            fix=advise("on these hosts, run router and plugin of weave 0.4.0 or later, without --no-dns"),
+            fix=advise("on these hosts, run weave's router and plugin, without --no-dns"),
         )
     if hosts := ", ".join(status["stoppedHosts"]):
         yield warning(

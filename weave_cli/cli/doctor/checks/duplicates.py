@@ -114,7 +114,7 @@ def _check_ips(
     }
     try:
         users = _find_other_users(context, list(entries))
-    except RouterError as error:  # routers before 0.3.0 lack this inquiry
+    except RouterError as error:
         yield note("containers.duplicate", f"addresses were not compared with other hosts: {error.message}")
         return
     if not users:

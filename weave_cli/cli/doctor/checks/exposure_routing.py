@@ -67,7 +67,7 @@ def check_admitted_hosts(
 
 
 def _list_host_addresses(router: Router, peers: Iterable[PeerFacts]) -> Iterator[tuple[str, str]]:
-    """Yield (nickname, address) for other hosts. Earlier releases are known only by their connections."""
+    """Yield (nickname, address) for other hosts. Go routers are known only by their connections."""
     for facts in peers:
         for address in facts.addresses:
             yield facts.nickname, address

@@ -60,7 +60,7 @@ def _check_low_mtu(mtu: MtuReport, *, can_fragment: bool) -> Iterator[Finding]:
         yield note(
             "connections.low-mtu",
             f"an MTU of {value} is too low for IPv6, and may be for QUIC, also within one host",
-            why="another host has WEAVE_MTU, a release before 0.8.0, or containers that keep this MTU",
+            why="another host has WEAVE_MTU, or containers that keep this MTU",
             fix=advise("Unless a path needs that MTU, upgrade all hosts.")
             + advise_on_fixed_mtu(MIN_IPV6_MTU),
         )

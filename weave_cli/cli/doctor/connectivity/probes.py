@@ -70,10 +70,7 @@ class Prober:
             return _run_probe("address", sock, send, is_reply)
 
     def ping_back(self, addresses: Sequence[str]) -> dict[str, ProbeResult]:
-        """Have these responders ping the container repeatedly, and return the failures.
-
-        Responders before 0.6.0 only echo the requests.
-        """
+        """Have these responders ping the container repeatedly, and return the failures."""
         replies = Counter[str]()
         with self._socket(socket.SOCK_DGRAM) as sock:
 

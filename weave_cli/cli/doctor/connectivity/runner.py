@@ -155,7 +155,7 @@ def _test_shared_network(
     targets = [
         offer
         for response in RouterClient(settings.http_address).inquire("responder", [key])
-        if (response["content"] or {}).get("networks") == [key]  # not before 0.6.0
+        if (response["content"] or {}).get("networks") == [key]  # it may not know the network
         for offer in _read_offers(response)
         if isinstance(offer, _Target) and offer.address in addresses
     ]

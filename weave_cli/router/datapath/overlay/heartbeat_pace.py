@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections import deque
 from typing import Final
 
-#: The only interval that releases up to commit aa0c403 (0.2.0) support.
+#: It also applies until the peer requests an interval.
 MIN_INTERVAL_S: Final = 5
 MAX_INTERVAL_S: Final = 50
 #: (minimum number of neighbours, interval). Few steps, because each change is a message to every neighbour.

@@ -3,8 +3,6 @@
 A short timeout would mistake a busy router for a broken path, although the kernel forwards without it. So a
 check counts evidence instead of time: each retry of its heartbeat comes with an echo request over TCP. If the
 neighbour replies to several of those and acknowledges no heartbeat, the heartbeats are being lost.
-
-Releases before 0.3.0 ignore echo requests, so their paths are held only after the usual silence.
 """
 
 from __future__ import annotations

@@ -144,7 +144,7 @@ class ServiceTable:
     def put_removed(self, candidates: Mapping[ComposeService, Removal]) -> None:
         """Replace the removed services, leaving out those that a host lists.
 
-        Stored ones may have returned while an earlier release was running.
+        A removed service may have returned.
         """
         current = set[ComposeService]().union(*self.by_host.values())
         removed = [entry for entry in candidates.items() if entry[0] not in current]

@@ -47,7 +47,7 @@ from weave_cli.router.mesh.rate_limit import earliest
 
 _log = logging.getLogger(__name__)
 
-#: The gossip channels. Go routers and older weave routers reject IPv6 addresses on the first one.
+#: The gossip channels. Go routers reject IPv6 addresses on the first one.
 CHANNEL: Final = "nameserver"
 CHANNEL6: Final = "nameserver6"
 
