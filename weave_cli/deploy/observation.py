@@ -11,6 +11,7 @@ from weave_cli.base.errors import RouterError, StoreError
 from weave_cli.base.names import MULTICAST_OPTION, OPTIONS_LABEL, PASSWORD_FILE
 from weave_cli.base.settings import Settings
 from weave_cli.deploy import flags, own_containers, services
+from weave_cli.deploy.config_recovery import has_password, parse_command, parse_managed
 from weave_cli.deploy.config_values import Values, expand_values
 from weave_cli.deploy.container_copies import read_file
 from weave_cli.deploy.host_config import HostConfig, read_config
@@ -24,7 +25,6 @@ from weave_cli.deploy.host_state import (
     select_applied,
 )
 from weave_cli.deploy.launch_options import COMPONENTS, Component, container_name
-from weave_cli.deploy.legacy import has_password, parse_command, parse_managed
 from weave_cli.deploy.managed_plugin import find_ours
 from weave_cli.deploy.service_units import COMPUTED_NAMES, read_given
 from weave_cli.engine import lookup

@@ -13,11 +13,11 @@ from weave_cli.base.errors import HostError, WeaveError
 from weave_cli.base.interrupts import FINISHED, INCOMPLETE, Interrupted, undoing, uninterruptible
 from weave_cli.base.names import DEFAULT_RANGE
 from weave_cli.deploy import flags, services
+from weave_cli.deploy.config_recovery import find_config, use_stored_name
 from weave_cli.deploy.host_changes import list_host_changes
 from weave_cli.deploy.host_config import list_ignored
 from weave_cli.deploy.host_state import HostState
 from weave_cli.deploy.launch_options import COMPONENTS, Component, LaunchOptions
-from weave_cli.deploy.legacy import find_config, use_stored_name
 from weave_cli.deploy.observation import find_component
 from weave_cli.deploy.service_units import UNITS
 from weave_cli.deploy.stored_limit import list_only_networks

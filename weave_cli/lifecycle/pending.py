@@ -10,9 +10,9 @@ from weave_cli.base.escaping import quote_word
 from weave_cli.base.fixes import Fix, Safe, advise, decide, paste
 from weave_cli.base.settings import Settings, host_root
 from weave_cli.deploy import recovery_job, services
+from weave_cli.deploy.config_recovery import find_config, use_stored_name
 from weave_cli.deploy.host_config import HostConfig, list_ignored
 from weave_cli.deploy.host_state import DefaultNetwork, NetworkSpec, Pending, describe_network, list_pending
-from weave_cli.deploy.legacy import find_config, use_stored_name
 from weave_cli.deploy.observation import observe_daemons, read_default_networks
 from weave_cli.engine.client import Docker
 from weave_cli.lifecycle import record

@@ -16,10 +16,10 @@ from weave_cli.base.reporter import Reporter
 from weave_cli.base.secret_files import MEMBERS_FILE, NETWORK_FILE
 from weave_cli.base.settings import Settings
 from weave_cli.deploy import own_containers, recovery_job, services, volumes
+from weave_cli.deploy.config_recovery import find_config, load_config
 from weave_cli.deploy.host_config import config_path, list_config_files, remove_config, write_config
 from weave_cli.deploy.host_state import STAGED_SUFFIX, HostState
 from weave_cli.deploy.image.builder import list_outdated_images, remove_outdated_images
-from weave_cli.deploy.legacy import find_config, load_config
 from weave_cli.deploy.resumer import list_resumers
 from weave_cli.deploy.state_files import (
     backup_path,

@@ -18,12 +18,12 @@ from weave_cli.base.names import PROXY_CONTAINER, TAP_DEVICE, WAIT_TIMEOUT_S, im
 from weave_cli.base.plan import PlannedAction, removal, removals
 from weave_cli.deploy import recovery_job
 from weave_cli.deploy.builds import is_outdated
+from weave_cli.deploy.config_recovery import add_daemons, find_config, load_config
 from weave_cli.deploy.container_copies import ContainerCopy, copy_container
 from weave_cli.deploy.host_config import HostConfig, write_config
 from weave_cli.deploy.host_state import HostState
 from weave_cli.deploy.image.builder import find_image
 from weave_cli.deploy.launch_options import Component
-from weave_cli.deploy.legacy import add_daemons, find_config, load_config
 from weave_cli.deploy.observation import describe_foreign, find_component, observe_processes
 from weave_cli.deploy.resumer import create_resumer, stop_resumers
 from weave_cli.engine import lookup, networks

@@ -7,6 +7,7 @@ import pytest
 
 from weave_cli.base.errors import StoreError, UsageError
 from weave_cli.base.settings import read_settings
+from weave_cli.deploy.config_recovery import parse_command
 from weave_cli.deploy.config_values import (
     collect_values,
     expand_values,
@@ -17,7 +18,6 @@ from weave_cli.deploy.config_values import (
 from weave_cli.deploy.extra_options import format_extra_options, parse_extra_options
 from weave_cli.deploy.host_config import HostConfig, read_config, write_config
 from weave_cli.deploy.launch_options import LaunchOptions
-from weave_cli.deploy.legacy import parse_command
 
 FORMAT_1 = {
     "format": 1,

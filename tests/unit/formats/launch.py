@@ -9,7 +9,7 @@ from unittest.mock import MagicMock, Mock, patch
 
 from tests.unit.formats.format import NOW, TWO, Format, json_file, with_mocks
 from weave_cli.base.host_files import on_host
-from weave_cli.deploy import container_copies, legacy, resumer
+from weave_cli.deploy import config_recovery, container_copies, resumer
 from weave_cli.deploy.host_config import HostConfig
 from weave_cli.lifecycle.membership import enrolment
 from weave_cli.lifecycle.membership.join_client import JoinClient
@@ -43,8 +43,8 @@ def _save_network(config: HostConfig) -> None:
 
 
 def _load_network() -> HostConfig:
-    with patch.object(legacy, "find_state_directory", return_value=on_host("/")):
-        return legacy._add_network_file(Mock(), Mock(), HostConfig())
+    with patch.object(config_recovery, "find_state_directory", return_value=on_host("/")):
+        return config_recovery._add_network_file(Mock(), Mock(), HostConfig())
 
 
 def _open_client() -> JoinClient:

@@ -18,8 +18,8 @@ from weave_cli.base.host_files import on_host
 from weave_cli.cli.doctor.checks.host_changes import check_host_changes
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Verdict
+from weave_cli.deploy.config_recovery import find_config
 from weave_cli.deploy.host_config import CONFIG_FILE, config_path, read_config
-from weave_cli.deploy.legacy import find_config
 from weave_cli.deploy.observation import find_component
 from weave_cli.deploy.service_units import DROP_IN, SERVICE_STATE
 from weave_cli.deploy.state_files import has_state

@@ -1,7 +1,7 @@
-"""Builds the stored configuration of a host that a version before 0.4.0 launched, or that has lost it.
+"""Recovers a host's missing configuration from its containers, units, resumer and network.json.
 
-Those versions kept their options only in containers, units and the resumer. Their daemons take precedence
-over a stored configuration, which is out of date if the host was downgraded in between.
+That is also how a host gets its first one if a release before 0.4.0 launched it, which stored none. So this
+module reads the daemons' arguments as every release has written them.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
-"""Infers the transaction of a host that 0.5.0 left half changed, or whose record is damaged.
+"""Infers the open transaction of a host whose record of it is damaged or lost.
 
-0.5.0 stored no record, but took the same steps in the same order, and also committed by storing the
-configuration. So either way leads to the stored configuration.
+A change commits by storing the configuration, so finishing it and undoing it both lead to the stored one.
 """
 
 from __future__ import annotations
@@ -9,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
+from weave_cli.deploy.config_recovery import find_config, use_stored_name
 from weave_cli.deploy.config_values import list_changed
 from weave_cli.deploy.host_config import HostConfig
 from weave_cli.deploy.host_state import HostState
 from weave_cli.deploy.launch_options import COMPONENTS, Component
-from weave_cli.deploy.legacy import find_config, use_stored_name
 from weave_cli.lifecycle.checks.daemons import describe_daemon
 from weave_cli.lifecycle.observation import observe
 from weave_cli.lifecycle.operations import daemons
