@@ -97,8 +97,7 @@ class AsyncRouterClient:
         return await self.send(list_unreachable_owners(subnet), timeout_s=_STATUS_TIMEOUT_S)
 
     async def get_allocator_status(self) -> AllocatorStatus:
-        status = await self.send(endpoints.get_allocator_status(), timeout_s=_STATUS_TIMEOUT_S)
-        return status or await self.send(endpoints.get_legacy_allocator_status(), timeout_s=_STATUS_TIMEOUT_S)
+        return await self.send(endpoints.get_allocator_status(), timeout_s=_STATUS_TIMEOUT_S)
 
     async def send(self, call: Call[T], *, timeout_s: float = _RESPONSE_TIMEOUT_S) -> T:
         """Return the result of the call. Raises RouterUnreachableError without a response, else RouterError.

@@ -70,14 +70,9 @@ def get_status(topics: Sequence[str] = ()) -> Call[Response]:
     return Call(method="GET", path=make_path("status", *topics), read=lambda response: response)
 
 
-def get_allocator_status() -> Call[AllocatorStatus | None]:
-    """The state of the allocator; None if the router does not have this route."""
+def get_allocator_status() -> Call[AllocatorStatus]:
+    """The state of the allocator."""
     return Call(method="GET", path="/ipinfo/status", read=responses.read_allocator_status)
-
-
-def get_legacy_allocator_status() -> Call[AllocatorStatus]:
-    """The state of the allocator, from the status page of an older router: see legacy.py."""
-    return Call(method="GET", path="/status", read=responses.read_legacy_allocator_status)
 
 
 def get_dns_listener() -> Call[str]:

@@ -14,8 +14,7 @@ from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.names import PeerName, parse_peer_name
 from weave_cli.net.addresses import Cidr, parse_any_address, parse_any_cidr
-from weave_cli.router_api import legacy
-from weave_cli.router_api.error_reasons import ErrorFields, RequestRefusedError, parse_error_header
+from weave_cli.router_api.error_reasons import RequestRefusedError, parse_error_header
 
 #: Body of a 200 response if the router cancelled the operation: the container died, or the router stops.
 CANCELLED: Final = "cancelled"
@@ -106,10 +105,7 @@ def check(response: Response, *, refused: Code | None = None) -> None:
     """Raise RequestRefusedError for an error response. refused: the code of that exception."""
     if response.is_success:
         return
-    if response.error_header is None:
-        fields = ErrorFields(*legacy.parse_error_text(response.text))
-    else:
-        fields = parse_error_header(response.error_header)
+    fields = parse_error_header(response.error_header or "")
     message = response.text.strip() or f"the router responded with status {response.status}"
     raise RequestRefusedError(message, fields.reason, owner=fields.owner, hint=fields.hint, code=refused)
 
@@ -233,15 +229,8 @@ def read_peer_name(response: Response) -> PeerName:
         raise RouterError(f"the router returned an invalid peer name: {text!r}") from error
 
 
-def read_allocator_status(response: Response) -> AllocatorStatus | None:
-    return None if response.status == 404 else _parse_allocator_status(read_json(response))
-
-
-def read_legacy_allocator_status(response: Response) -> AllocatorStatus:
-    return _parse_allocator_status(legacy.parse_status_page(response.text))
-
-
-def _parse_allocator_status(fields: Any) -> AllocatorStatus:
+def read_allocator_status(response: Response) -> AllocatorStatus:
+    fields = read_json(response)
     try:
         state = AllocatorState(fields["state"])
         return AllocatorStatus(state, fields["description"], dict(fields.get("withheld", ())))

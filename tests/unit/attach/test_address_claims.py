@@ -15,8 +15,8 @@ from weave_cli.net.addresses import parse_cidr
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 from weave_cli.router_api.sync import RouterClient
 
-_OUTSIDE = "Unable to claim: address 10.2.1.1/24 already in use by {}"
-_INSIDE = "Unable to claim: address 10.2.1.1/24 is already owned by {}"
+_OUTSIDE = Reason.ADDRESS_IN_USE_OUTSIDE_RANGE
+_INSIDE = Reason.ADDRESS_IN_USE
 
 
 @pytest.fixture(autouse=True)
@@ -26,11 +26,11 @@ def _lingering_interface(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("weave_cli.attach.address_claims.list_addresses_or_warn", lambda: [lingering])
 
 
-def claim_methods(error_text: str, holder: str) -> list[str]:
+def claim_methods(reason: Reason, holder: str) -> list[str]:
     """The methods of the requests sent to a router that rejects every claim with this error."""
     with serving(
         {
-            "PUT /ip/new/10.2.1.1/24": (400, error_text.format(holder)),
+            "PUT /ip/new/10.2.1.1/24": (400, "Unable to claim", reason, holder),
             f"DELETE /ip/{holder}/10.2.1.1": (204, ""),
         }
     ) as api:
@@ -46,26 +46,26 @@ _TAKEN = ["PUT", "DELETE", "PUT"]
 
 
 @pytest.mark.parametrize(
-    ("error_text", "status", "methods"),
+    ("reason", "status", "methods"),
     [
         (_OUTSIDE, "running", ["PUT"]),
         (_OUTSIDE, "restarting", ["PUT"]),
         (_OUTSIDE, "exited", _TAKEN),
         (_INSIDE, "running", ["PUT"]),
         (_INSIDE, "exited", ["PUT"]),
-        ("Unable to claim: address 10.2.1.1/24 is owned by other peer 7a::1(host2)", "exited", ["PUT"]),
+        (Reason.OWNED_BY_PEER, "exited", ["PUT"]),
     ],
 )
 def test_stopped_containers_lose_only_addresses_outside_the_range(
-    engine: FakeEngine, error_text: str, status: str, methods: list[str]
+    engine: FakeEngine, reason: Reason, status: str, methods: list[str]
 ) -> None:
     holder = engine.add_container("holder", status=status)
-    assert claim_methods(error_text, holder.id) == methods
+    assert claim_methods(reason, holder.id) == methods
 
 
-@pytest.mark.parametrize("error_text", [_OUTSIDE, _INSIDE])
-def test_removed_containers_lose_all_addresses(engine: FakeEngine, error_text: str) -> None:
-    assert claim_methods(error_text, "f" * 64) == _TAKEN
+@pytest.mark.parametrize("reason", [_OUTSIDE, _INSIDE])
+def test_removed_containers_lose_all_addresses(engine: FakeEngine, reason: Reason) -> None:
+    assert claim_methods(reason, "f" * 64) == _TAKEN
 
 
 @pytest.mark.parametrize(

@@ -95,7 +95,12 @@ def test_report_is_printed_unchanged(api: CannedRouterApi, capsys: Output) -> No
 
 
 def test_report_hints_at_the_spelling_of_template_fields(api: CannedRouterApi, capsys: Output) -> None:
-    api.answers["GET /report?format=%7B%7B.router.x%7D%7D"] = (500, "error during template execution\n")
+    api.answers["GET /report?format=%7B%7B.router.x%7D%7D"] = (
+        500,
+        "error during template execution\n",
+        Reason.TEMPLATE_FAILED,
+        "",
+    )
     assert root.run(["report", "-f", "{{.router.x}}"]) == 1
     message, hint = capsys.readouterr().err.splitlines()
     assert message == "error during template execution"
@@ -150,7 +155,12 @@ def test_status_page_shows_no_other_services(api: CannedRouterApi, capsys: Outpu
 def test_status_page_of_a_disabled_feature_says_so(
     api: CannedRouterApi, capsys: Output, page: str, feature: str
 ) -> None:
-    api.answers[f"GET /status/{page}"] = (500, "error during template execution\n")
+    api.answers[f"GET /status/{page}"] = (
+        500,
+        "error during template execution\n",
+        Reason.TEMPLATE_FAILED,
+        "",
+    )
     assert root.run(["status", page]) == 1
     error = capsys.readouterr().err
     assert f"{feature} is disabled" in error

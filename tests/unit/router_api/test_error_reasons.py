@@ -1,4 +1,4 @@
-"""Clients take the reason of an error from its header, and from its text only for routers without one."""
+"""Clients take the reason of an error from its header, never from its text."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.fakes.router_http import CannedResponse, serving
 from tests.fakes.until import until
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.ipam_init import IpamInit
-from weave_cli.router_api import endpoints, legacy, network_calls
+from weave_cli.router_api import endpoints, network_calls
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.error_reasons import (
     Reason,
@@ -20,20 +20,8 @@ from weave_cli.router_api.error_reasons import (
     format_error_header,
     parse_error_header,
 )
-from weave_cli.router_api.responses import AllocatorState, AllocatorStatus
+from weave_cli.router_api.responses import AllocatorState
 from weave_cli.router_api.sync import RouterClient
-
-#: As released routers send them; these must not follow changes of our messages.
-LEGACY_ERRORS = [
-    ("range 10.9.0.0/16 out of bounds: 10.32.0.0/12", Reason.SUBNET_OUT_OF_RANGE, ""),
-    ("Unable to claim: address 10.32.0.9/12 is owned by other peer 7a:00(b)", Reason.OWNED_BY_PEER, ""),
-    ("Unable to claim: address 10.32.0.9/12 is already owned by c1", Reason.ADDRESS_IN_USE, "c1"),
-    ("Unable to claim: address 10.32.0.9/12 already in use", Reason.ADDRESS_IN_USE, ""),
-    ("Unable to claim: address 10.9.0.9/16 already in use by c1", Reason.ADDRESS_IN_USE_OUTSIDE_RANGE, "c1"),
-    ("network shop has containers on host1", Reason.NETWORK_IN_USE, ""),
-    ("error during template execution", Reason.TEMPLATE_FAILED, ""),
-    ("cannot write weave.db", Reason.OTHER, ""),
-]
 
 
 async def read_errors(address: str, call: endpoints.Call[object]) -> set[tuple[Reason, str]]:
@@ -51,21 +39,15 @@ async def read_canned_errors(response: CannedResponse) -> set[tuple[Reason, str]
         return await read_errors(api.address, endpoints.allocate())
 
 
-@pytest.fixture
-def no_fallback(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.delattr(legacy, "parse_error_text")
-    monkeypatch.delattr(legacy, "parse_status_page")
-
-
 @pytest.mark.parametrize("reason", Reason)
 async def test_header_overrides_a_misleading_text(reason: Reason) -> None:
     text = "address 10.32.0.9/12 is already owned by c1"
     assert await read_canned_errors((400, text, reason, "c2")) == {(reason, "c2")}
 
 
-@pytest.mark.parametrize(("text", "reason", "owner"), LEGACY_ERRORS)
-async def test_text_is_used_without_a_header(text: str, reason: Reason, owner: str) -> None:
-    assert await read_canned_errors((400, f"{text}\n")) == {(reason, owner)}
+async def test_error_without_a_header_has_no_specific_reason() -> None:
+    text = "address 10.32.0.9/12 is already owned by c1"
+    assert await read_canned_errors((400, text)) == {(Reason.OTHER, "")}
 
 
 def test_header_is_safe_for_any_owner() -> None:
@@ -98,7 +80,6 @@ async def test_router_sends_the_hint_in_the_header_only(tmp_path: Path) -> None:
     assert caught.value.hint == "List networks with 'weave network ls'."
 
 
-@pytest.mark.usefixtures("no_fallback")
 @pytest.mark.parametrize(
     ("call", "reason", "owner"),
     [
@@ -122,7 +103,6 @@ async def test_router_sends_the_reason(
         assert await read_errors(f"127.0.0.1:{router.server.port}", call) == {(reason, owner)}
 
 
-@pytest.mark.usefixtures("no_fallback")
 async def test_router_sends_the_allocator_state(tmp_path: Path) -> None:
     router = ApiRouter(tmp_path / "weave.db")
     subnet = parse_cidr("10.32.0.0/30")
@@ -135,23 +115,3 @@ async def test_router_sends_the_allocator_state(tmp_path: Path) -> None:
         await until(lambda: router.allocator.view().pending_allocations)
         assert (await client.get_allocator_status()).state is AllocatorState.EXHAUSTED
         blocked.cancel()
-
-
-@pytest.mark.parametrize(
-    "status",
-    [
-        AllocatorStatus(AllocatorState.READY, "ready"),
-        AllocatorStatus(AllocatorState.EXHAUSTED, "waiting for IP(s) to become available"),
-        AllocatorStatus(AllocatorState.UNAVAILABLE, "awaiting consensus (quorum: 2, known: 1)"),
-        AllocatorStatus(AllocatorState.DISABLED, ""),
-    ],
-)
-async def test_status_page_is_used_without_the_route(status: AllocatorStatus) -> None:
-    page = "        Version: 2.8.1\n\n        Service: router\n\n"
-    if status.description:
-        page += (
-            f"        Service: ipam\n         Status: {status.description}\n          Range: 10.32.0.0/12\n"
-        )
-    with serving({"GET /status": (200, page)}) as api:
-        async with AsyncRouterClient(api.address) as client:
-            assert await client.get_allocator_status() == status

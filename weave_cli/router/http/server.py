@@ -107,7 +107,7 @@ def make_application(
 async def _map_errors(request: web.Request, handler: Handler) -> web.StreamResponse:
     """Convert exceptions to the status and the one-line text that Go routers respond with.
 
-    Every error gets a reason, so that our clients never fall back to interpreting the text.
+    Every error gets a reason, because our clients do not interpret the text.
     """
     try:
         response = await handler(request)

@@ -1,4 +1,4 @@
-"""Reads the structured fields of connections in a report, with legacy.py as the fallback. No I/O."""
+"""Reads the structured fields of connections in a report. No I/O."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from typing import Final
 
 from weave_cli.base.connection_failures import Failure, FailureCode, MergeObstacle, MeshSide, MeshSides
-from weave_cli.router_api.report import legacy
 from weave_cli.router_api.report.mesh import (
     KERNEL_OVERLAYS,
     FailureFields,
@@ -43,15 +42,11 @@ def find_failure(connection: LocalConnection) -> Failure:
     """Return why the last attempt to connect failed; NO_FAILURE if none did."""
     if connection["State"] in LIVE_STATES:
         return NO_FAILURE
-    if "Error" not in connection:
-        return legacy.parse_failure(connection["Info"])
-    return _read_failure(connection["Error"], connection)
+    return _read_failure(connection.get("Error", ""), connection)
 
 
 def find_refusal(host: RefusedHost | UnreachablePeer) -> Failure:
     """Return why a host was refused; NO_FAILURE if it was not."""
-    if "ErrorCode" not in host:
-        return legacy.classify_error(host["Refusal"])
     return _read_failure(host["Refusal"], host)
 
 
@@ -81,20 +76,16 @@ def is_needed(connection: LocalConnection) -> bool:
 
 def find_peer(connection: LocalConnection) -> PeerLabel | None:
     """Return the peer at the other end; None for a target without a connection."""
-    if connection["State"] not in LIVE_STATES:
-        return None
-    return connection.get("Peer") or legacy.parse_peer(connection["Info"])
+    return connection.get("Peer") if connection["State"] in LIVE_STATES else None
 
 
 def is_encrypted(connection: LocalConnection) -> bool:
-    if "Encrypted" not in connection:
-        return legacy.parse_encrypted(connection["Info"])
-    return connection["Encrypted"]
+    return connection.get("Encrypted", False)
 
 
 def find_fallback(connection: LocalConnection) -> OverlayFallback | None:
     """Return the kernel overlay that the connection does not use and why, if the router reports one."""
-    return connection.get("Fallback") or legacy.parse_fallback(connection["Attrs"] or {})
+    return connection.get("Fallback")
 
 
 def find_slowdown(connection: LocalConnection) -> OverlayFallback | None:

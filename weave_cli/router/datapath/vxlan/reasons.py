@@ -1,8 +1,6 @@
 """Explains to operators why VXLAN is not used on a connection, or is degraded. No I/O.
 
-These texts appear in the router's report. Commands of release 0.2.0 search them for "not offer",
-"not encrypt", "--port", "WEAVE_MTU" and "heartbeats to|through UDP port N", so those parts must not change.
-Later releases read a FallbackCode instead.
+These texts appear in the router's report, but only for display: programs read a FallbackCode.
 """
 
 from __future__ import annotations
