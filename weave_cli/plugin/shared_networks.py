@@ -42,7 +42,6 @@ _DEBOUNCE_S: Final = 2.0
 _MEMBER_ACTIONS: Final = ("start", "die", "destroy", "rename")
 #: Journal key of the networks that refuse new containers, which must also hold while Docker starts.
 _REFUSING_KEY: Final = "outdated networks"
-#: Earlier releases show the detail as the reason of a failure.
 _AFTER_CLASH: Final = Comparison(state=CopyState.WAITING, differences=("a local network had that name",))
 
 
@@ -111,12 +110,11 @@ class SharedNetworks(NetworkKeeper):
         while True:
             self._reconnect_now.clear()
             try:
-                while update := await self._router.send(watch_networks(self._revision)):
+                while True:
+                    update = await self._router.send(watch_networks(self._revision))
                     self._requested |= update.requested
                     self._router_instance = update.router_instance
                     self._set_entries(update.revision, update.entries)
-                # During an upgrade, the router may still be a release that has to be polled.
-                self._set_entries("", await self._router.list_network_entries())
             except RouterError as error:
                 log.debug("cannot read the shared networks yet: %s", error)
                 self._set_entries("", None)

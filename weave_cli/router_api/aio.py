@@ -19,7 +19,7 @@ from weave_cli.base.errors import describe_error
 from weave_cli.base.host_port import join_host_port, parse_host_port
 from weave_cli.base.unix_connection import has_listener
 from weave_cli.net.addresses import Cidr
-from weave_cli.router_api import container_calls, endpoints, network_calls
+from weave_cli.router_api import container_calls, endpoints
 from weave_cli.router_api.endpoints import Call
 from weave_cli.router_api.exhaustion import list_unreachable_owners
 from weave_cli.router_api.responses import AllocatorStatus, Response
@@ -89,7 +89,6 @@ class AsyncRouterClient:
     put_container = _method(container_calls.put_container)
     remove_container = _method(container_calls.remove_container)
     list_containers = _method(container_calls.list_containers)
-    list_network_entries = _method(network_calls.list_network_entries)
     ensure_isolated_network = _method(endpoints.ensure_isolated_network)
     drop_isolated_network = _method(endpoints.drop_isolated_network)
 

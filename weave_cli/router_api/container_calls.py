@@ -39,12 +39,12 @@ def list_containers(*, with_former: bool = False) -> Call[list[ContainerRecord]]
 
 
 def list_discovery() -> Call[list[DiscoveryStatus] | None]:
-    """The networks that discovery serves on this host; None if the router does not support it."""
+    """The networks that discovery serves on this host; None if the router runs without weaveDNS."""
     return Call(method="GET", path="/discovery", read=_read_discovery)
 
 
 def list_discovery_subscriptions() -> Call[dict[str, list[str]]]:
-    """The label prefixes that any host reads from this one, by network ID; empty before 0.8.0."""
+    """The label prefixes that any host reads from this one, by network ID; empty without weaveDNS."""
     return Call(
         method="GET",
         path="/discovery-subscriptions",
@@ -79,16 +79,6 @@ def _read_containers(response: Response) -> list[ContainerRecord]:
 def _read_discovery(response: Response) -> list[DiscoveryStatus] | None:
     if response.status == 404:
         return None
-    # Earlier routers lack these keys.
-    defaults = {
-        "realNames": False,
-        "stoppedHosts": [],
-        "conflicts": [],
-        "withheldLabels": [],
-        "usedLabels": [],
-        "olderHosts": [],
-    }
-    networks = [defaults | row for row in responses.read_json(response)]
-    for status in networks:  # routers before 0.10.0 name only a conflict's kind and containers
-        status["conflicts"] = [{"definitions": []} | row for row in status["conflicts"]]
-    return networks
+    # 0.10.3 does not send these keys.
+    defaults: dict[str, list[str]] = {"withheldLabels": [], "olderHosts": []}
+    return [defaults | row for row in responses.read_json(response)]

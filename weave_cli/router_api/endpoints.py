@@ -210,7 +210,7 @@ def inquire(want: str, about: Iterable[str] = ()) -> Call[list[dict[str, Any]]]:
         path=make_path("inquiry", want),
         form=form,
         accept=JSON_TYPE,
-        read=responses.read_inquiry,
+        read=responses.read_json,
     )
 
 

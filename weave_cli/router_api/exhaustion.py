@@ -49,7 +49,7 @@ def describe_remedy(host: str) -> str:
 
 
 def _read_hosts(response: Response) -> list[str]:
-    if response.status == 404:  # a router before 0.6.0
+    if response.status == 404:  # the router has no allocator
         return []
     hosts = Json(read_json(response))
     try:

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import RouterError, UsageError
+from weave_cli.base.errors import UsageError
 from weave_cli.net.addresses import Cidr, parse_any_cidr
 from weave_cli.router_api import responses
 from weave_cli.router_api.endpoints import Call, make_path
@@ -38,7 +38,7 @@ def _parse_source(text: str) -> Cidr:
 
 def list_exposures() -> Call[list[ExposureStatus]]:
     """This host's exposures, on all networks."""
-    return Call(method="GET", path="/exposure", read=_read)
+    return Call(method="GET", path="/exposure", read=responses.read_json)
 
 
 def expose_network(
@@ -50,20 +50,16 @@ def expose_network(
         ("dns", str(wants_dns).lower()),
         *([("fqdn", fqdn)] if fqdn else []),
     )
-    return Call(method="PUT", path=make_path("exposure", name), form=form, read=_read)
+    return Call(method="PUT", path=make_path("exposure", name), form=form, read=responses.read_json)
 
 
 def hide_network(name: str) -> Call[list[ExposureStatus]]:
     """Remove the host's address on a network, if it has one. Returns all exposures."""
-    return Call(method="DELETE", path=make_path("exposure", name), read=_read)
+    return Call(method="DELETE", path=make_path("exposure", name), read=responses.read_json)
 
 
 def set_automatic_dns(*, wants_dns: bool) -> Call[list[ExposureStatus]]:
     """Choose whether the host resolves names on the automatic network. Returns all exposures."""
-    return Call(method="PUT", path="/exposure", form=(("dns", str(wants_dns).lower()),), read=_read)
-
-
-def _read(response: responses.Response) -> Any:
-    if response.status == 404:
-        raise RouterError("the running router is too old for this option", hint="Run 'weave relaunch'.")
-    return responses.read_json(response)
+    return Call(
+        method="PUT", path="/exposure", form=(("dns", str(wants_dns).lower()),), read=responses.read_json
+    )

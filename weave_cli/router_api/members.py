@@ -19,8 +19,8 @@ class InvitationData(TypedDict):
     """When the invitation expires, as Unix time."""
     token: str | None
     """The join token, which is present only when the invitation is created."""
-    dial: NotRequired[str | None]
-    """The address that the inviter dials. Routers before 0.8.0 omit this field."""
+    dial: str | None
+    """The address that the inviter dials."""
 
 
 class RevocationPlan(TypedDict):
@@ -30,17 +30,17 @@ class RevocationPlan(TypedDict):
     peer: str
     """Its peer name; empty if it has never connected, or if only a former key is revoked."""
     cutOff: list[str]
-    """Hosts without a key: Weave Net and earlier versions."""
+    """Hosts without a key, which run Weave Net."""
     invited: list[str]
     """The hosts that the revoked host has invited, which remain members."""
     awaited: list[str]
     """The absent hosts that must return before the revoked host's addresses are reclaimed."""
-    unreached: NotRequired[list[str]]
-    """Members that cannot be notified now. Routers before 0.4.0 omit this field and the next."""
-    lockedOut: NotRequired[list[str]]
+    unreached: list[str]
+    """Members that cannot be notified now."""
+    lockedOut: list[str]
     """Ephemeral hosts that were removed, and whose keys are revoked as well."""
     successors: NotRequired[list[str]]
-    """The member that has the revoked key's peer name now. Routers before 0.10.2 omit this field."""
+    """The member that has the revoked key's peer name now."""
     isDone: bool
 
 
@@ -82,11 +82,6 @@ def describe_unencrypted() -> RouterError:
 
 
 def _read(response: responses.Response) -> Any:
-    if response.status == 404:
-        raise RouterError(
-            "the running router is an earlier version, which has no invitations or revocations",
-            hint="To upgrade it, run: weave relaunch",
-        )
     if response.status == 409:
         raise describe_unencrypted()
     return responses.read_json(response)

@@ -1,4 +1,4 @@
-"""The API calls about shared networks. Routers before 0.6.0 lack those about their state. No I/O."""
+"""The API calls about shared networks. No I/O."""
 
 from __future__ import annotations
 
@@ -42,23 +42,23 @@ def remove_network(name: str) -> Call[None]:
     return Call(method="DELETE", path=make_path("network", name), read=responses.check)
 
 
-def watch_networks(revision: str) -> Call[NetworkList | None]:
-    """Wait for a revision other than this one, and return its list; None if unsupported."""
+def watch_networks(revision: str) -> Call[NetworkList]:
+    """Wait for a revision other than this one, and return its list."""
     form = (("revision", revision),)
-    return Call(method="POST", path="/network-watch", form=form, is_blocking=True, read=_find_list)
+    return Call(method="POST", path="/network-watch", form=form, is_blocking=True, read=_read_list)
 
 
 def put_copies(revision: str, copies: Mapping[str, Copy]) -> Call[None]:
     """Report the result of applying a revision to this host's Docker."""
     text = json.dumps({name: encode_copy(copy) for name, copy in copies.items()})
     form = (("revision", revision), ("copies", text))
-    return Call(method="PUT", path="/network-copies", form=form, read=responses.check_present)
+    return Call(method="PUT", path="/network-copies", form=form, read=responses.check)
 
 
-def list_host_copies(name: str, *, is_local: bool = False) -> Call[list[HostCopy] | None]:
-    """The current state of a network on each host, this one first; None if unsupported."""
+def list_host_copies(name: str, *, is_local: bool = False) -> Call[list[HostCopy]]:
+    """The current state of a network on each host, this one first."""
     form = (("local", "true"),) if is_local else ()
-    return Call(method="GET", path=make_path("network", name, "hosts"), form=form, read=responses.find_json)
+    return Call(method="GET", path=make_path("network", name, "hosts"), form=form, read=responses.read_json)
 
 
 def accept_network(name: str) -> Call[None]:
@@ -74,9 +74,8 @@ def _read_networks(response: responses.Response) -> list[NetworkEntry]:
     return [entry for entry in _read_entries(response) if not entry.definition.is_removed]
 
 
-def _find_list(response: responses.Response) -> NetworkList | None:
-    if not (document := responses.find_json(response)):
-        return None
+def _read_list(response: responses.Response) -> NetworkList:
+    document = responses.read_json(response)
     requested = frozenset(document.get("requested", ()))
     return NetworkList(
         document["revision"], decode_entries(document["networks"]), requested, response.instance

@@ -37,10 +37,8 @@ class CopyState(StrEnum):
     """Running containers use a network that the mesh does not list."""
     FAILED = "failed"
     NO_PLUGIN = "no-plugin"
-    UNSUPPORTED = "unsupported"
-    """The host's release cannot apply this definition."""
     UNKNOWN = "unknown"
-    """The host's release does not report its state."""
+    """The host does not report its state, like one that runs Weave Net."""
     OFFLINE = "offline"
 
 

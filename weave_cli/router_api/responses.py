@@ -18,6 +18,8 @@ from weave_cli.router_api.error_reasons import RequestRefusedError, parse_error_
 
 #: Body of a 200 response if the router cancelled the operation: the container died, or the router stops.
 CANCELLED: Final = "cancelled"
+_NO_ROUTE: Final = "404 page not found"
+_UPDATE_HINT: Final = "The running router lacks this feature. After an upgrade, run: weave relaunch"
 
 
 class NoAllocatorError(RouterError):
@@ -107,7 +109,8 @@ def check(response: Response, *, refused: Code | None = None) -> None:
         return
     fields = parse_error_header(response.error_header or "")
     message = response.text.strip() or f"the router responded with status {response.status}"
-    raise RequestRefusedError(message, fields.reason, owner=fields.owner, hint=fields.hint, code=refused)
+    hint = _UPDATE_HINT if message == _NO_ROUTE else fields.hint
+    raise RequestRefusedError(message, fields.reason, owner=fields.owner, hint=hint, code=refused)
 
 
 def read_text(response: Response) -> str:
@@ -124,7 +127,7 @@ def read_json(response: Response) -> Any:
 
 
 def find_json(response: Response) -> Any:
-    """Read JSON; None if the router does not have this route."""
+    """Read JSON; None if the router runs without the component that has this route."""
     return None if response.status == 404 else read_json(response)
 
 
@@ -136,11 +139,6 @@ def read_takeover(response: Response) -> tuple[str, int | None]:
 
 
 def read_rejoin_result(response: Response) -> RejoinResult:
-    if response.status == 404:
-        raise RouterError(
-            "the running router does not support rejoin, which early builds of 0.2.0 lack",
-            hint="Upgrade it with 'weave relaunch'.",
-        )
     text = read_text(response).strip()
     try:
         return RejoinResult(text)
@@ -214,11 +212,6 @@ def read_names(response: Response) -> list[NameRecord]:
         for row in read_json(response) or ()
         if not row["Tombstone"]
     ]
-
-
-def read_inquiry(response: Response) -> list[dict[str, Any]]:
-    """Read the hosts' responses to an inquiry; empty if the router does not have this route."""
-    return find_json(response) or []
 
 
 def read_peer_name(response: Response) -> PeerName:

@@ -43,11 +43,11 @@ def _connect_to_control_socket(address: str) -> socket.socket | None:
 def find_control_sockets(address: str) -> Iterator[str]:
     """Return the accessible Unix sockets of the router at `ip:port`. Any of them may be stale.
 
-    Clients fall back to TCP: routers of 0.1.0 have no such socket and accept changes there. The plugin's
+    Clients that cannot use any of them, such as users other than root, fall back to TCP. The plugin's
     container sees the router's state directory, and the host's /run as the directory of Docker's socket.
     All other clients see the host's file system.
     """
-    # Early builds of 0.2.0 have only the second path.
+    # The second path is a symlink to the first, or the socket of a router that was started by hand.
     host_paths = control_socket(address, ROUTER_DIRECTORY), control_socket(address)
     candidates = (
         control_socket(address, STATE_DIRECTORY),

@@ -8,7 +8,7 @@ from typing import Final
 import pytest
 
 from tests.advice import decided
-from tests.lab.checks import assert_refused, until
+from tests.lab.checks import until
 from tests.lab.discovery.discovery_client import (
     directory,
     discovering,
@@ -144,7 +144,6 @@ def test_settings_of_an_older_release_survive_a_reset_that_keeps_the_configurati
         f"{OTHER} launch && {OTHER} discovery enable --label-prefix key weave && rm -r {DIRECTORY}",
         timeout=180,
     )
-    assert_refused(host.sh("weave discovery enable --real-names weave"), "too old for --real-names")
     host.run("weave reset --keep-config && weave relaunch", timeout=300)
     assert host.run("weave discovery ls") == f"weave 0 {directory('weave')} key*"
     host.run(f"test -e {_SETTINGS} && weave reset && ! test -e {_SETTINGS}", timeout=180)

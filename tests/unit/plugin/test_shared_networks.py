@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 from collections.abc import Awaitable, Callable
 from contextlib import closing
 from typing import Any
@@ -106,19 +105,8 @@ async def test_a_network_that_the_router_does_not_know_is_kept(host: Host) -> No
 
 
 @with_host
-async def test_a_router_of_an_earlier_release_is_polled(host: Host) -> None:
-    host.router.answers["POST /network-watch"] = (404, "")
-    host.router.answers["GET /network"] = (200, json.dumps([row("shop")]))
-    tasks = [asyncio.create_task(host.shared.watch()), asyncio.create_task(host.shared.run())]
-    await until(host.names)
-    await cancel(*tasks)
-
-
-@with_host
 async def test_a_container_that_starts_slowly_is_reported(host: Host) -> None:
     name = "name-of-shop"  # as the fake calls the network of `member_of="shop"`
-    host.router.answers["POST /network-watch"] = (404, "")
-    host.router.answers["GET /network"] = (200, json.dumps([row(name)]))
     host.router.answers["PUT /network-copies"] = (204, "")
 
     def list_reports() -> list[str]:
@@ -126,7 +114,8 @@ async def test_a_container_that_starts_slowly_is_reported(host: Host) -> None:
 
     await host.sync(row(name))
     web = host.engine.add_container("web", member_of="shop", address="10.33.1.2", is_being_started=True)
-    tasks = [asyncio.create_task(host.shared.watch()), asyncio.create_task(host.shared.run())]
+    host.shared._set_entries("1", decode_entries([row(name)]))
+    tasks = [asyncio.create_task(host.shared.run())]
     await until(list_reports)
     assert "10.33.1.2" not in list_reports()[-1]
 

@@ -54,11 +54,6 @@ def enable(*, network: str, label_prefix: tuple[str, ...], real_names: bool | No
             call = enable_discovery(network, ids[network], prefixes, has_real_names=real_names)
             call_router(lambda api: api.send(call), settings)
             status = _wait_until_ready(network, settings)
-    if real_names and not status["realNames"]:
-        raise RouterError(
-            "discovery is enabled, but the running router is too old for --real-names",
-            hint="Run 'weave relaunch', and repeat this command.",
-        )
     socket = f"unix://{_MOUNT_POINT}/{DISCOVERY_SOCKET}"
     _emit(
         [status],
@@ -172,7 +167,7 @@ def _read_networks(settings: Settings) -> dict[str, DiscoveryStatus]:
     networks = call_router(lambda api: api.send(list_discovery()), settings)
     if networks is None:
         raise RouterError(
-            "the router does not support discovery: it is older than 0.4.0, or runs with --no-dns",
+            "the router does not support discovery: it runs with --no-dns",
             hint="Run 'weave relaunch --unset no-dns'.",
         )
     return {status["network"]: status for status in networks}

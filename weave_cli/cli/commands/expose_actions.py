@@ -69,7 +69,7 @@ def expose(
             )
             _update_boot_guard(settings, progress)
         else:
-            if dns is not None or sources:  # fail before any change if the router is stopped or too old
+            if dns is not None or sources:  # fail before any change if the router is stopped
                 call_router(lambda api: api.send(list_exposures()), settings)
             before = _find_automatic(settings)
             cidrs = add_addresses(

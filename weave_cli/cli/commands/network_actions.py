@@ -27,12 +27,7 @@ from weave_cli.base.names import (
 )
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.commands.discovery_actions import warn_if_network_changed
-from weave_cli.cli.commands.network_hosts import (
-    explain_local_state,
-    read_hosts,
-    wait_for_hosts,
-    warn_if_ip_range_is_ignored,
-)
+from weave_cli.cli.commands.network_hosts import explain_local_state, read_hosts, wait_for_hosts
 from weave_cli.cli.doctor.checks.subnets import check_subnets, list_host_routes
 from weave_cli.cli.doctor.peer_facts import read_peers
 from weave_cli.cli.framework.output_options import get_output
@@ -159,8 +154,6 @@ def _create(name: str, request: NetworkRequest) -> NetworkEntry:
             raise RouterError(f"network {name} was created, but another host has removed it")
         progress.progress("waiting for the other hosts")
         wait_for_hosts(name)
-    if created.definition.ip_ranges:
-        warn_if_ip_range_is_ignored(name)
     # A subnet that the router chooses, or one inside the range, has been compared with the routes already.
     if request.subnet and created.definition.allocated_from:
         _warn_of_overlaps(created)
@@ -255,10 +248,9 @@ def _refuse_if_exposed(api: RouterClient, name: str) -> None:
     hosts = []
     if any(exposure["Network"] == name for exposure in report.get("Exposures", ())):
         hosts.append(report["Router"]["NickName"])
-    with suppress(RequestRefusedError):  # routers before 0.5.0 lack this inquiry
-        for peer in api.inquire(EXPOSED, [name]):
-            if (peer["content"] or {}).get(EXPOSED):
-                hosts.append(escape_line(peer["nickname"] or peer["name"]))
+    for peer in api.inquire(EXPOSED, [name]):
+        if (peer["content"] or {}).get(EXPOSED):
+            hosts.append(escape_line(peer["nickname"] or peer["name"]))
     if hosts:
         raise RouterError(
             f"network {name} is exposed on {', '.join(sorted(hosts))}",

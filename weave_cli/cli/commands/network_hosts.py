@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import re
 import time
-from contextlib import suppress
 from typing import Final
 
 from weave_cli.base.clock import read_steady
@@ -21,8 +19,7 @@ from weave_cli.router_api.report.networks import HostCopy, describe_with_fix, to
 
 _POLL_S: Final = 0.3
 _LOCAL_LIMIT_S: Final = 30.0
-_BEFORE_IP_RANGES: Final = re.compile(r"0\.[0-6]\.")
-#: How long to wait for other hosts, by state. Earlier releases poll every 2 s, and a plugin may be starting.
+#: How long to wait for other hosts, by state. A router or plugin may be starting.
 _LIMITS_S: Final[dict[str, float]] = {
     CopyState.PENDING: 10.0,
     CopyState.UNKNOWN: 3.0,
@@ -31,8 +28,8 @@ _LIMITS_S: Final[dict[str, float]] = {
 
 
 def read_hosts(name: str, *, is_local: bool = False) -> list[HostCopy]:
-    """The network's state on each host, this one first; empty if the router is older than 0.6.0."""
-    return call_router(lambda api: api.send(list_host_copies(name, is_local=is_local)), read_settings()) or []
+    """The network's state on each host, this one first."""
+    return call_router(lambda api: api.send(list_host_copies(name, is_local=is_local)), read_settings())
 
 
 def wait_for_hosts(name: str) -> None:
@@ -52,26 +49,8 @@ def wait_for_hosts(name: str) -> None:
             get_output().notice(f"WARNING: {describe_with_fix(problem)}", NoticeCode.NOT_APPLIED)
 
 
-def warn_if_ip_range_is_ignored(name: str) -> None:
-    """Name the connected hosts whose release takes automatic addresses from the whole subnet."""
-    with suppress(RouterError):  # the network has been created
-        report = read_report(read_settings())
-        versions = {report["Router"]["Name"]: report["Version"], **report.get("OtherVersions", {})}
-        hosts = sorted(
-            peer["NickName"] or peer["Name"]
-            for peer in report["Router"]["Peers"]
-            if _BEFORE_IP_RANGES.match(versions.get(peer["Name"], ""))
-        )
-        if hosts:
-            get_output().notice(
-                f"WARNING: network {name}: releases before 0.7.0 ignore --ip-range, so containers on"
-                f" {', '.join(hosts)} may get other addresses. Upgrade weave there and run 'weave relaunch'.",
-                NoticeCode.NOT_APPLIED,
-            )
-
-
 def explain_local_state(name: str) -> str:
-    """Why this host does not match the definition; empty if it does, or if the router cannot tell."""
+    """Why this host does not match the definition; empty if it does."""
     for host in read_hosts(name, is_local=True):
         if host["state"] != CopyState.READY:
             return describe_with_fix(to_problem(name, host, is_local=True))
@@ -83,7 +62,8 @@ def wait(*, name: str) -> None:
     if all(network.name != name for network in networks):
         raise UsageError(f"no such shared network: {name}", hint="'weave network ls' lists them.")
     deadline = read_steady() + _LOCAL_LIMIT_S
-    while hosts := read_hosts(name, is_local=True):
+    while True:
+        hosts = read_hosts(name, is_local=True)
         state = hosts[0]["state"]
         if state == CopyState.READY:
             return
@@ -94,7 +74,3 @@ def wait(*, name: str) -> None:
         if state == CopyState.WAITING:  # otherwise the command only reads, which needs no privileges
             call_router(lambda api: api.send(accept_network(name)), read_settings())
         time.sleep(_POLL_S)
-    raise RouterError(
-        "the running router is an earlier version, which does not report the state of networks",
-        hint="Upgrade it with 'weave relaunch'.",
-    )

@@ -66,7 +66,7 @@ class LimitedTarget:
             return [_locate(normalize_ip(self._name), network, directory)]
         if directory.dns is None:
             return []
-        names = LimitedNames(directory.dns, directory.own_peer, directory.only_networks)
+        names = LimitedNames(directory.dns, directory.own_peer)
         meant = [remote for remote in names.find_meant(self._name) if _is_on_network(remote, directory)]
         if meant and not self._requested_network and not names.find(self._name):
             choices = " or ".join(sorted({remote.name for remote in meant}))
@@ -141,7 +141,7 @@ def _list_registered(name: str, directory: Directory) -> list[Candidate]:
     """Return what this host has registered in weaveDNS, which may lag behind Docker."""
     if directory.dns is None:
         return []
-    own = LimitedNames(directory.dns, directory.own_peer, directory.only_networks).own
+    own = LimitedNames(directory.dns, directory.own_peer).own
     running = {each.container for each in _list_endpoints(directory.containers) if each.address}
     return [
         each._replace(address="")

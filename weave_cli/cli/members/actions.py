@@ -52,12 +52,6 @@ def create_invitation(
     listed = read_report(settings).get("OnlyNetworks", ())
     call = members.invite(uses=uses, lifetime_s=lifetime_s, addresses=addresses, dial=dial)
     invitation = call_router(lambda api: api.send(call), settings)
-    if dial and "dial" not in invitation:
-        remove_invitations(ids=(invitation["id"],))
-        raise RouterError(
-            "the running router is an earlier version, which has no --dial",
-            hint="To upgrade it, run: weave relaunch",
-        )
     size, unit = next(
         pair for pair in ((_HOUR_S, "hour"), (60, "minute"), (1, "second")) if not lifetime_s % pair[0]
     )
@@ -75,8 +69,7 @@ def create_invitation(
 
 
 def _emit(invitations: list[members.InvitationData], text: str) -> None:
-    rows = [{**row, "dial": row.get("dial")} for row in invitations]  # earlier routers omit the key
-    get_output().emit("Invitations", {"invitations": rows}, text=text)
+    get_output().emit("Invitations", {"invitations": invitations}, text=text)
 
 
 def _count(number: int, noun: str) -> str:
@@ -103,8 +96,8 @@ def revoke(*, host: str, force: bool, dry_run: bool) -> None:
     cut_off = ", ".join(plan["cutOff"])
     if not (dry_run or plan["isDone"]):
         raise RouterError(
-            f"this would also cut off {cut_off}: Weave Net and earlier versions cannot get the new secret",
-            hint="Upgrade weave there first, or use --force.",
+            f"this would also cut off {cut_off}: Weave Net cannot get the new secret",
+            hint="Replace it with weave there first, or use --force.",
             code=Code.HOSTS_CUT_OFF,
         )
     if report:
@@ -115,7 +108,7 @@ def revoke(*, host: str, force: bool, dry_run: bool) -> None:
         output.notice(
             f"Invited by {plan['host']}, and still members: {', '.join(plan['invited'])}.", NoticeCode.NOTE
         )
-    if unreached := plan.get("unreached"):
+    if unreached := plan["unreached"]:
         output.notice(
             f"Not reachable from here: {', '.join(unreached)}.\n"
             f"Each keeps trusting {plan['host']} until it connects to a member that knows of the revocation.",
@@ -124,7 +117,7 @@ def revoke(*, host: str, force: bool, dry_run: bool) -> None:
     if dry_run:
         _print_plan(plan)
         return
-    if locked_out := plan.get("lockedOut"):
+    if locked_out := plan["lockedOut"]:
         output.notice(
             f"Stopped ephemeral hosts that are also locked out: {', '.join(locked_out)}.\n{TAKE_BACK}",
             NoticeCode.CUT_OFF,

@@ -200,12 +200,7 @@ def open_web_page(settings: Settings) -> None:
         show(f"http://127.0.0.1:{port}/")
         print_wrapped(f"The router is on the Docker host. Open a tunnel to it first: {tunnel}")
         return
-    router = read_report(settings, STATUS_TIMEOUT_S)["Router"]
-    if "SilentPeers" not in router:  # added together with the web page
-        raise RouterError(
-            "the running router is an earlier version, which has no web page",
-            hint="Upgrade it with 'weave relaunch'.",
-        )
+    read_report(settings, STATUS_TIMEOUT_S)  # fails if the router does not run
     url = f"http://{address}/"
     show(url)
     if sys.stdout.isatty():

@@ -1,23 +1,22 @@
 """The names in a report that hold on its host, which may have `--only-networks`. No I/O.
 
 The report lists whatever other hosts have announced. Commands read names through this module, which applies
-the rules of `ListedNetwork` as weaveDNS does. It needs nothing that a router of 0.9.0 does not report.
+the rules of `ListedNetwork` as weaveDNS does.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from weave_cli.net.addresses import Cidr, Cidr6, parse_any_address, parse_any_cidr
-from weave_cli.net.network_limit import ListedNetwork, list_keys
+from weave_cli.net.addresses import parse_any_address, parse_any_cidr
+from weave_cli.net.network_limit import ListedNetwork
 from weave_cli.router_api.container_records import EndpointData, list_scoped_names
 from weave_cli.router_api.report.dns import Dns, DnsContainer, DnsEntry, Key, list_live_names
 from weave_cli.router_api.report.reports import Report
 
 _SHORT_ID_LENGTH: Final = 12
-_ALL_ADDRESSES: Final = (Cidr(0, 0), Cidr6(0, 0))
 #: One of each family. More would let another host multiply the size of what it has announced.
 _MAX_ENDPOINT_ADDRESSES: Final = 2
 #: Another host can choose any text as a name, but advice must be safe to paste.
@@ -37,11 +36,11 @@ class RemoteName(NamedTuple):
 class LimitedNames:
     """The names of a host with `--only-networks`. Those that it returns are in lower case."""
 
-    def __init__(self, dns: Dns, own_peer: str, listed: Sequence[str]) -> None:
+    def __init__(self, dns: Dns, own_peer: str) -> None:
         self._dns = dns
         self._own_peer = own_peer
         self._suffix = f".{_fold(dns['Domain'])}"
-        self._networks = _read_networks(dns, listed)
+        self._networks = _read_networks(dns)
         #: The section with only the names and containers of this host.
         self.own: Dns = {
             **dns,
@@ -166,7 +165,7 @@ def read_limited_names(report: Report) -> LimitedNames | None:
     """Return None on a host without `--only-networks`, or without weaveDNS."""
     if "DNS" not in report or "OnlyNetworks" not in report:
         return None
-    return LimitedNames(report["DNS"], report["Router"]["Name"], report["OnlyNetworks"])
+    return LimitedNames(report["DNS"], report["Router"]["Name"])
 
 
 def read_names(report: Report) -> Dns | None:
@@ -185,12 +184,10 @@ def describe_name_limit(report: Report) -> str:
     )
 
 
-def _read_networks(dns: Dns, listed: Sequence[str]) -> list[ListedNetwork]:
-    if "ListedNetworks" not in dns:  # a router of 0.9.0 does not report what it has accepted
-        return [ListedNetwork(name, key, _ALL_ADDRESSES) for name in listed for key in list_keys([name])]
+def _read_networks(dns: Dns) -> list[ListedNetwork]:
     return [
         ListedNetwork(row["Name"], row["Key"], tuple(map(parse_any_cidr, row["Subnets"])))
-        for row in dns["ListedNetworks"]
+        for row in dns.get("ListedNetworks", ())
     ]
 
 

@@ -48,7 +48,7 @@ def guess_mtu(router: Router) -> int | None:
 
 
 def _list_lower(router: Router, mtus: Iterable[int | None]) -> list[int]:
-    """Routers before 0.7.0 do not report their MTU."""
+    """A router that is starting does not report its MTU yet."""
     valid = (mtu for mtu in mtus if mtu is not None and mtu >= _MIN_MTU)
     return [mtu for mtu in valid if "Mtu" not in router or mtu < router["Mtu"]["Value"]]
 

@@ -63,8 +63,7 @@ _REASONS: Final[dict[str, str]] = {
     CopyState.ORPHANED: "runs containers on it, although it was removed",
     CopyState.FAILED: "cannot apply the definition",
     CopyState.NO_PLUGIN: "does not run the plugin, and follows when it does",
-    CopyState.UNSUPPORTED: "needs weave 0.6.0 or later for --isolate-containers",
-    CopyState.UNKNOWN: "runs an earlier release, which does not confirm changes",
+    CopyState.UNKNOWN: "does not confirm changes; it may run Weave Net",
     CopyState.OFFLINE: "is offline; it gets the change when it returns",
 }
 

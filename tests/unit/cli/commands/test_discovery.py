@@ -27,6 +27,9 @@ def served(api, heard_signals, monkeypatch):
         "containers": 0,
         "missingHosts": [],
         "omittedContainers": [],
+        "realNames": False,
+        "stoppedHosts": [],
+        "conflicts": [],
     }
     enable = discovery_actions.enable_discovery
 

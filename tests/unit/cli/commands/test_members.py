@@ -9,7 +9,16 @@ from tests.unit.net.tokens import TEXT
 from weave_cli.cli import root
 
 _PEER = "7a:00:00:00:00:02"
-_PLAN = {"host": "host2", "peer": _PEER, "cutOff": [], "invited": [], "awaited": [], "isDone": True}
+_PLAN = {
+    "host": "host2",
+    "peer": _PEER,
+    "cutOff": [],
+    "invited": [],
+    "awaited": [],
+    "unreached": [],
+    "lockedOut": [],
+    "isDone": True,
+}
 
 
 def respond_to_revoke(api, *, owners=(), **plan):
@@ -48,16 +57,6 @@ def test_an_invitation_has_no_comment_and_passes_on_the_limit(
     assert output.out == f"{line}\n"
     assert ("valid for one host, for one hour" in output.err) == ("-q" not in arguments)
     assert ("add: --only-networks edge" in output.err) == has_remark
-
-
-def test_invitation_is_removed_if_the_router_ignores_dial(api, capsys):
-    api.answers["GET /report"] = (200, "{}")
-    api.answers["POST /invitation"] = (200, json.dumps({"id": "a" * 12, "token": TEXT}))
-    api.answers[f"DELETE /invitation/{'a' * 12}"] = (200, "null")
-    assert root.run(["invite", "--dial", "server.test"]) == 1
-    output = capsys.readouterr()
-    assert output.out == "" and "which has no --dial" in output.err
-    assert api.asked[-1][0] == f"DELETE /invitation/{'a' * 12}"
 
 
 def test_revocation_that_would_cut_off_hosts_needs_force(api, capsys):

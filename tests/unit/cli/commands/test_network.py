@@ -46,6 +46,9 @@ def test_list_has_a_header_and_ip_ranges_only_on_a_terminal(api, monkeypatch, ca
 
 def test_inspect_prints_json_and_fails_for_unknown_names(api: CannedRouterApi, capsys: Output) -> None:
     api.answers["GET /network"] = _LISTED
+    assert root.run(["network", "inspect", "shop"]) == 1
+    assert "run: weave relaunch" in capsys.readouterr().err, "this router lacks the route for the hosts"
+    api.answers["GET /network/shop/hosts"] = (200, "[]")
     assert root.run(["network", "inspect", "nosuch", "shop"]) == 1
     out, err = capsys.readouterr()
     assert json.loads(out) == [{**_SHOP, "ipRanges": [], "hostStates": []}]
@@ -57,6 +60,7 @@ def test_inspect_prints_json_and_fails_for_unknown_names(api: CannedRouterApi, c
 def engine(api: CannedRouterApi, heard_signals: None, monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
     fake = FakeEngine()
     api.answers = {"GET /network": _LISTED, "PUT /network/shop": (200, ""), "DELETE /network/shop": (200, "")}
+    api.answers["GET /network/shop/hosts"] = (200, "[]")
     monkeypatch.setattr(
         network_actions, "docker_session", lambda: nullcontext((fake.client, read_settings(), FakeReporter()))
     )

@@ -50,14 +50,3 @@ def test_create_reports_that_another_host_has_removed_the_new_network(api, read_
     assert root.run(["network", "create", "shop"]) == 1
     error = capsys.readouterr().err
     assert "another host has removed it" in error and "bug in weave" not in error
-
-
-def test_hosts_that_ignore_the_ip_range_are_named(read_hosts, monkeypatch, capsys):
-    report = {
-        "Version": "0.9.0",
-        "OtherVersions": {"b": "0.6.0", "c": "0.7.0"},
-        "Router": {"Name": "a", "Peers": [{"Name": name, "NickName": f"host-{name}"} for name in "abc"]},
-    }
-    monkeypatch.setattr(network_hosts, "read_report", lambda _: report)
-    assert root.run(["network", "create", "--subnet=10.48.0.0/24", "--ip-range=10.48.0.0/25", "shop"]) == 0
-    assert "ignore --ip-range, so containers on host-b may" in capsys.readouterr().err

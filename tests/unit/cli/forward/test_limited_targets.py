@@ -85,12 +85,9 @@ class Home:
         return connect
 
 
-@pytest.fixture(params=["current router", "router of 0.9.0"])
-def home(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Home:
-    home = Home(monkeypatch)
-    if "0.9.0" in request.param:
-        del home.dns["ListedNetworks"]
-    return home
+@pytest.fixture
+def home(monkeypatch: pytest.MonkeyPatch) -> Home:
+    return Home(monkeypatch)
 
 
 @pytest.mark.parametrize(

@@ -62,6 +62,4 @@ def _advise(client: Docker | None, problem: NetworkProblem) -> Fix:
         if problem["IsLocal"] and client:
             return advise_on_update(client, problem)
         return advise(f"on {host}: {fix}") if fix.commands and not problem["IsLocal"] else fix
-    if problem["State"] == CopyState.UNSUPPORTED:
-        return advise(f"upgrade weave on {host}")
     return advise(f"check Docker and the plugin's log on {host}; the plugin keeps trying")
