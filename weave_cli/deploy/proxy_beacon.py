@@ -68,17 +68,6 @@ def points_to_proxy(url: str) -> bool:
     return any(may_lead_to(url, address) for address in find_proxy() or ())
 
 
-def find_older_proxy(settings: Settings) -> tuple[str, ...] | None:
-    """Return the addresses of a proxy of 0.1.0, whose beacon is elsewhere, from its container's command."""
-    try:
-        proxy = lookup.find_our_container(settings, PROXY_CONTAINER)
-    except DockerError:
-        return None
-    if proxy is None or not (proxy.is_ours and proxy.is_running):
-        return None
-    return _parse_addresses(sorted(list_listeners(proxy), key=lambda option: option.startswith("unix:")))
-
-
 def list_listeners(proxy: OurContainer) -> list[str]:
     return [argument.removeprefix("-H=") for argument in proxy.command if argument.startswith("-H=")]
 

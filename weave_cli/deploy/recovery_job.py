@@ -17,7 +17,7 @@ from weave_cli.base.settings import Settings
 from weave_cli.deploy import own_containers, services
 from weave_cli.deploy.container_copies import create_from_config
 from weave_cli.deploy.resumer import make_job_config
-from weave_cli.deploy.service_units import RECOVERY_UNIT, make_recovery_unit, read_command
+from weave_cli.deploy.service_units import RECOVERY_UNIT, make_recovery_unit
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker, docker_errors
 from weave_cli.engine.facts import OurContainer
@@ -26,7 +26,7 @@ from weave_cli.host.system import systemd
 CONTAINER: Final = "weave-recovery"
 #: Units of earlier releases name this module and run the installed build, so it must not move.
 _MODULE: Final = "weave_cli.cli.launch.recovery_main"
-#: An argument that only distinguishes the job from that of 0.5.0.
+#: The job ignores this argument. 0.10.3 takes a job without it for one that has no record of its change.
 _HAS_RECORD: Final = "--recorded"
 
 
@@ -34,16 +34,7 @@ def exists(client: Docker) -> bool:
     return _has_unit() or _find_container(client) is not None
 
 
-def is_legacy(client: Docker) -> bool:
-    """Whether there is a job of 0.5.0, which stored no record of its change."""
-    container = _find_container(client)
-    command = container.command if container else read_command(services.read_unit(RECOVERY_UNIT) or "")
-    return bool(command) and _HAS_RECORD not in command
-
-
 def start(client: Docker, settings: Settings, *, as_service: bool) -> None:
-    if is_legacy(client):
-        remove(client)
     if as_service:
         services.check_name(RECOVERY_UNIT)
         systemd.write_units(

@@ -40,8 +40,7 @@ def find_transaction(session: Session, state: HostState) -> Transaction | None:
         return infer_transaction(session, starts_daemons=True)
     if transaction:
         return transaction
-    has_job = recovery_job.is_legacy(session.client)
-    return infer_transaction(session, starts_daemons=has_job) if has_job or state.staged else None
+    return infer_transaction(session, starts_daemons=False) if state.staged else None
 
 
 def recover(session: Session, transaction: Transaction) -> WeaveError | None:

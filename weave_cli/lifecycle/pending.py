@@ -28,7 +28,7 @@ def read_pending(client: Docker, settings: Settings) -> list[Pending]:
         state = observe_daemons(client, use_stored_name(settings, config), config)
         if is_change_in_progress():  # the router reports it while a daemon is missing
             return []
-        if record.exists() or state.staged or recovery_job.is_legacy(client):
+        if record.exists() or state.staged:
             return [Pending(_describe_change(has_job=recovery_job.exists(client)))]
         network = None
         if state.find_running("router") and state.find_running("plugin"):

@@ -88,7 +88,7 @@ class Planner:
 
     def _create(self, name: Component) -> Step:
         goal = self._goal
-        return Step(daemons.create, name, self._name(name), resumes=goal.resumes, upgrades=goal.upgrades)
+        return Step(daemons.create, name, self._name(name), resumes=goal.resumes)
 
     def _begin(self) -> Iterator[Step]:
         """Store the transaction, after the steps that it depends on and that need no undoing."""

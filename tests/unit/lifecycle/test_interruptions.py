@@ -9,9 +9,8 @@ import pytest
 from tests.unit.lifecycle.machine import BAD_PLUGIN, BAD_ROUTER, Killed, Machine
 from weave_cli.base.errors import DockerError, WeaveError
 from weave_cli.base.names import CONTENT_LABEL
-from weave_cli.deploy import recovery_job
 from weave_cli.deploy.config_values import DOCKER_ARGS
-from weave_cli.deploy.host_config import read_config
+from weave_cli.deploy.host_config import config_path, read_config
 from weave_cli.deploy.service_units import RECOVERY_UNIT
 from weave_cli.lifecycle import record
 
@@ -266,10 +265,8 @@ def test_stopped_containers_are_pruned_before_recovery(machine, points):
 
 
 @main_changes
-def test_a_change_without_a_record_is_recovered(machine, monkeypatch, name, points):
-    """As after 0.5.0, which stored no record of its change."""
+def test_a_change_with_a_damaged_record_is_recovered(machine, name, points):
     for _ in interrupt_everywhere(machine, name, "kill", points):
-        record.close()
-        with monkeypatch.context() as patch:
-            patch.setattr(recovery_job, "is_legacy", recovery_job.exists)
-            machine.run_recovery_job()
+        if record.exists():
+            config_path("change.json").write_text("{")
+        machine.run_recovery_job()

@@ -16,7 +16,6 @@ from tests.fakes.router_http import CannedRouterApi, serving
 from tests.unit.lifecycle.plans import launch
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError, UsageError
-from weave_cli.base.names import LABEL
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.deploy.config_recovery import add_daemons
 from weave_cli.deploy.host_config import HostConfig
@@ -352,18 +351,6 @@ def test_existing_vxlan_device_may_use_the_port(
 def test_image_is_checked_once(engine: FakeEngine, settings: Settings) -> None:
     _launch(engine, settings, ensure_image=lambda *_: engine.calls.append("check image"))
     assert engine.calls.count("check image") == 1
-
-
-def test_plugin_of_version_0_1_may_change_the_new_router(engine: FakeEngine, settings: Settings) -> None:
-    # Version 0.1.0 does not use the router's control socket.
-    engine.add_container(
-        "weaveplugin",
-        status="running",
-        command=["python", "-m", "weave_cli.plugin", f"--http-addr={settings.http_address}"],
-        labels={LABEL: "0.1.0"},
-    )
-    assert "version 0.1: weaveplugin" in _launch(engine, settings).notices[0]
-    assert "--http-changes=root" in engine.containers["weave"].command
 
 
 def _fail_lookups(monkeypatch: pytest.MonkeyPatch, errno: int) -> None:

@@ -73,7 +73,7 @@ def config() -> None:
 
 def _find_address(settings: Settings) -> str:
     """Return the proxy's first address. Raises RouterError if there is no proxy."""
-    from weave_cli.deploy.proxy_beacon import find_older_proxy, wait_for_proxy
+    from weave_cli.deploy.proxy_beacon import wait_for_proxy
     from weave_cli.deploy.proxy_bypass import bypass_proxy
 
     if settings.docker_url.startswith("tcp://"):
@@ -92,7 +92,7 @@ def _find_address(settings: Settings) -> str:
                 code=Code.PROXY_ABSENT,
             )
         return address
-    addresses = wait_for_proxy(settings) or find_older_proxy(settings)
+    addresses = wait_for_proxy(settings)
     if not addresses:
         raise RouterError(_NO_PROXY, code=Code.PROXY_ABSENT)
     return advertise(addresses[0], settings.proxy_name)

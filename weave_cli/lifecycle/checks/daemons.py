@@ -7,18 +7,11 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import Any, Final
 
-from weave_cli.base.control_socket import TcpChanges
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import DockerError, HostError, UsageError
-from weave_cli.base.names import (
-    DEFAULT_RANGE,
-    PLUGIN_CONTAINER,
-    PLUGIN_DRIVERS,
-    PROXY_CONTAINER,
-    SWARM_DRIVER,
-)
+from weave_cli.base.names import DEFAULT_RANGE, PLUGIN_DRIVERS, SWARM_DRIVER
 from weave_cli.base.reporter import Reporter
-from weave_cli.base.settings import Settings, is_older
+from weave_cli.base.settings import Settings
 from weave_cli.daemon.options import Option
 from weave_cli.deploy import flags, own_containers, services
 from weave_cli.deploy.config_values import DOCKER_ARGS, Values, expand_values
@@ -55,8 +48,6 @@ from weave_cli.net.only_networks import parse_only_networks
 
 _DOCKER_UNIT: Final = "docker.service"
 _USE_LAUNCH_HINT: Final = "Use 'weave launch' instead, whose containers Docker starts at boot"
-#: The first version that uses the router's unix socket.
-_FIRST_WITH_SOCKET: Final = "0.2"
 
 
 def describe_daemon(
@@ -212,30 +203,6 @@ def _list_ports(component: Component, values: Values, settings: Settings) -> Ite
             None if options.has(flags.NO_DNS) else dns_address,
             mesh_address=options.get(flags.HOST),
         )
-
-
-def allow_older_clients(client: Docker, router: Daemon, reporter: Reporter) -> Daemon:
-    """Let root change the router over TCP if a plugin or proxy of version 0.1.0 is running."""
-    if router.settings.http_changes is not None:
-        return router
-    versions = {
-        container.name: container.version
-        for name in (PLUGIN_CONTAINER, PROXY_CONTAINER)
-        if (container := lookup.find_our_container(client, name)) is not None and container.is_running
-    }
-    managed = lookup.find_managed(client)
-    if managed is not None and managed.is_enabled:
-        versions[SWARM_DRIVER] = managed.version
-    older = [name for name, version in versions.items() if version and is_older(version, _FIRST_WITH_SOCKET)]
-    if not older:
-        return router
-    reporter.notice(
-        f"Still running version 0.1: {', '.join(older)}. So that they can use the router, root"
-        " may change it over TCP until the next launch, including from containers on the host network.\n"
-        "To disable that: weave relaunch --recreate router",
-        NoticeCode.NOTE,
-    )
-    return replace(router, arguments=(*router.arguments, f"--http-changes={TcpChanges.ROOT}"))
 
 
 def _check_network(client: Docker, name: str, reporter: Reporter) -> None:

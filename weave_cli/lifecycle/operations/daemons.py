@@ -8,20 +8,16 @@ from weave_cli.deploy.extra_options import parse_extra_options
 from weave_cli.deploy.host_config import HostConfig
 from weave_cli.deploy.launch_options import Component, Daemon, make_daemon
 from weave_cli.deploy.service_units import UNITS
-from weave_cli.lifecycle.checks.daemons import allow_older_clients, describe_daemon
+from weave_cli.lifecycle.checks.daemons import describe_daemon
 from weave_cli.lifecycle.operations.supervisors import Containers, Services
 from weave_cli.lifecycle.session import LaunchSession, Session
 from weave_cli.router_api.sync import RouterClient
 
 
-def create(
-    session: LaunchSession, name: Component, target: str, *, resumes: bool = True, upgrades: bool = False
-) -> None:
+def create(session: LaunchSession, name: Component, target: str, *, resumes: bool = True) -> None:
     daemon = describe_daemon(
         name, session.config, session.settings, resumes=resumes, is_service=target in UNITS.values()
     )
-    if name == "router" and not upgrades:  # a relaunch also replaces the older clients
-        daemon = allow_older_clients(session.client, daemon, session.reporter)
     _choose_supervisor(session, target).create(daemon, target)
 
 
