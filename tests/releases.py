@@ -28,6 +28,9 @@ VERSIONS: Final = {
     "fd6526b6": "0.10.3",
 }
 RELEASES: Final = tuple(VERSIONS)
+#: The releases on both sides of the limit for routers in the mesh.
+NEWEST_REFUSED: Final = "516f65ce"
+OLDEST_ACCEPTED: Final = "6a369167"
 
 
 def read_git(*arguments: str) -> bytes:

@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import io
 import json
 import socket
-import sys
-import tarfile
 import time
 from collections.abc import Callable
 from dataclasses import replace
@@ -20,7 +17,6 @@ from tests.kernel.namespaces import call_in
 from tests.kernel.passwords import PASSWORD, password_option
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
-from tests.releases import read_git
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import WeaveError
 from weave_cli.lifecycle.membership import admission, join_client
@@ -31,7 +27,6 @@ from weave_cli.net.join_token import JOIN_HEADER, MAX_JOIN_REQUEST, Token
 Make = Callable[[], Router]
 
 #: 0.7.0, the last release without --dial.
-_WITHOUT_DIAL = "516f65ce"
 
 
 @pytest.fixture
@@ -149,32 +144,6 @@ def test_dialling_ends_with_the_invitation(home: Router, router: Make) -> None:
             with pytest.raises(BlockingIOError):
                 listener.accept()
     assert list_targets(home) == []
-
-
-@pytest.mark.night
-def test_server_is_replaced_next_to_an_earlier_release(home: Router, router: Make, tmp_path: Path) -> None:
-    with tarfile.open(fileobj=io.BytesIO(read_git("archive", _WITHOUT_DIAL, "weave_cli"))) as archive:
-        archive.extractall(tmp_path / "release")
-    old, lost, server = router(), router(), router()
-    redeem(old, invite(home))
-    options = f"--state-dir={old.state}", "--no-dns", "--nickname=host2", password_option(old, PASSWORD)
-    command = sys.executable, "-P", "-m", "weave_cli.router", *options, home.host.address
-    old.run(command, {"PYTHONPATH": str(tmp_path / "release")})
-    old.wait_until_ready()
-    assert "0.7.0" in report(old)["Version"]
-    join(lost, home)
-    wait_for_mesh(home, old, lost)
-    lost.kill()
-    assert post(home, "/revoke", host="host3")["isDone"]
-
-    token = invite(home, dial=server.host.address)
-    home.kill()
-    start(home, "--resume")
-    redeem(server, token)
-    start(server, "--no-discovery")
-    wait_for_mesh(home, old, server)
-    assert server.host.address in list_targets(home)
-    assert list_targets(server) == []
 
 
 def test_server_that_ran_alone_does_not_divide_the_range(home: Router, router: Make) -> None:

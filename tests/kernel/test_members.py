@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import io
 import json
 import shutil
 import socket
 import sys
-import tarfile
 import time
 from collections.abc import Callable
 from dataclasses import replace
@@ -32,7 +30,6 @@ from tests.kernel.namespaces import call_in
 from tests.kernel.passwords import PASSWORD, connections, logs_of, password_option
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
-from tests.releases import RELEASES, read_git
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import WeaveError
 from weave_cli.base.secret_files import MEMBERS_FILE
@@ -46,7 +43,6 @@ Make = Callable[[], Router]
 
 _REFUSED = "this host was revoked, or needs an invitation"
 #: The last release whose hosts have no keys.
-_WITHOUT_KEYS = RELEASES[2]
 
 
 @pytest.fixture(autouse=True)
@@ -257,22 +253,6 @@ def test_revocations_on_both_sides_of_a_partition_and_a_renamed_copy(router: Mak
     assert post(two, "/revoke", host="host5")["isDone"]
     wait_for_mesh(one, two)
     assert report(one)["Router"]["TerminationCount"] == ended + 1
-
-
-def test_an_earlier_release_is_cut_off_only_by_force(router: Make, tmp_path: Path) -> None:
-    with tarfile.open(fileobj=io.BytesIO(read_git("archive", _WITHOUT_KEYS, "weave_cli"))) as archive:
-        archive.extractall(tmp_path / "release")
-    one, two, old = found(router()), router(), router()
-    join(two, one)
-    arguments = f"--state-dir={old.state}", "--no-dns", "--nickname=old", password_option(old, PASSWORD)
-    command = sys.executable, "-m", "weave_cli.router", *arguments, one.host.address
-    old.run(command, {"PYTHONPATH": str(tmp_path / "release")})
-    eventually(lambda: list_peers(one) == {"host1", "host2", "old"}, lambda: logs_of(one, old))
-    eventually(lambda: report(one)["Router"]["Members"][-1]["IsInMesh"], one.log)
-    plan = post(one, "/revoke", host="host2")
-    assert (plan["isDone"], plan["cutOff"], len(list_peers(one))) == (False, ["old"], 3)
-    assert post(one, "/revoke", host="host2", force="true")["isDone"]
-    eventually(lambda: list_peers(one) == {"host1"} and list_peers(old) <= {"old", "host2"}, old.log)
 
 
 @pytest.mark.night

@@ -1,8 +1,7 @@
-"""Real routers merge meshes, and form them with earlier releases."""
+"""Real routers merge meshes."""
 
 from __future__ import annotations
 
-import subprocess
 from collections.abc import Callable
 
 import pytest
@@ -10,8 +9,6 @@ import pytest
 from tests.kernel.members import report
 from tests.kernel.programs import eventually
 from tests.kernel.routers import Router
-from tests.releases import read_git
-from weave_cli import __version__
 
 Make = Callable[..., Router]
 
@@ -53,18 +50,3 @@ def test_unused_pairs_merge_and_store_the_result(router: Make) -> None:
     one.start(two.host.address)
     check_one_mesh(*routers)
     assert one.log().count("adopting another mesh") == 1
-
-
-@pytest.mark.parametrize("commit", ["ec73f0df", pytest.param("509b180b", marks=pytest.mark.night)])
-@pytest.mark.parametrize("is_founder", [True, pytest.param(False, marks=pytest.mark.night)])
-def test_unused_pair_joins_a_mesh_with_an_earlier_release(
-    router: Make, commit: str, is_founder: bool
-) -> None:
-    old, two, three, four = routers = [router(is_forked=False), router(), router(), router()]
-    # A router that is not forked imports the package from its working directory.
-    subprocess.run(["tar", "-x", "-C", old.state], input=read_git("archive", commit, "weave_cli"), check=True)
-    start_pair(*((old, two) if is_founder else (two, old)))
-    assert report(old)["Version"] != __version__
-    start_pair(three, four)
-    connect(four, old if is_founder else two)
-    check_one_mesh(*routers)

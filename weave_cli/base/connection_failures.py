@@ -11,6 +11,9 @@ from weave_cli.base.errors import RemoteProtocolError
 
 #: With a larger difference, routers reject each other's DNS entries and close the connection.
 CLOCK_SKEW_LIMIT_S: Final = 900
+#: The oldest release that may be in the mesh, and one that connects to this release and to all older ones.
+MIN_RELEASE: Final = "0.8.0"
+INTERMEDIATE_RELEASE: Final = "0.10.3"
 
 
 class FailureCode(StrEnum):
@@ -46,6 +49,9 @@ class FailureCode(StrEnum):
 
     #: The peer has no password, and this host's address is neither private nor known to it.
     UNKNOWN_ADDRESS = "unknown-address"
+
+    #: The peer is one of our routers, from before MIN_RELEASE.
+    OLD_RELEASE = "old-release"
 
     SELF_CONNECTION = "self-connection"
     NAME_CONFLICT = "name-conflict"
@@ -97,6 +103,7 @@ INCOMPATIBILITIES: Final = frozenset(
         FailureCode.SEED_MISMATCH,
         FailureCode.ADDRESS_CONFLICT,
         FailureCode.PEER_MUST_REJOIN,
+        FailureCode.OLD_RELEASE,
     }
 )
 

@@ -157,7 +157,10 @@ class Code(_DescribedCode):
         "join-failed",
         "the router could not connect, or the mesh refuses this host; the launch was rolled back",
     )
-    HOSTS_CUT_OFF = "hosts-cut-off", "hosts without a key would be cut off; the message lists them"
+    HOSTS_CUT_OFF = (
+        "hosts-cut-off",
+        "hosts without a key or with an old release would be cut off; see the message",
+    )
 
     # The host
     HOST = "host", "an operation on the host failed, or a prerequisite is missing"

@@ -245,7 +245,7 @@ def docker_config_warning() -> str | None:
 def is_older(version: str, lowest: str) -> bool:
     """Compare major and minor numbers. A version that does not start with them is not older."""
     match = re.match(r"(\d+)\.(\d+)", version, re.ASCII)
-    return match is not None and [*map(int, match.groups())] < [*map(int, lowest.split("."))]
+    return match is not None and [*map(int, match.groups())] < [*map(int, lowest.split(".")[:2])]
 
 
 def host_root() -> str | None:

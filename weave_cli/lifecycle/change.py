@@ -25,6 +25,7 @@ from weave_cli.engine.docker_retry import DockerRetry
 from weave_cli.lifecycle import foreign, goals, interrupted_changes, notices, record
 from weave_cli.lifecycle.checks import daemons as checks
 from weave_cli.lifecycle.checks.proxy import find_proxy_obstacle
+from weave_cli.lifecycle.checks.releases import check_upgrade
 from weave_cli.lifecycle.executor import execute
 from weave_cli.lifecycle.membership.enrolment import Enrolment
 from weave_cli.lifecycle.observation import observe
@@ -228,15 +229,20 @@ def prepare_managed(session: Session, options: LaunchOptions) -> Change:
 def prepare_relaunch(
     session: Session, options: LaunchOptions, recreate: Collection[Component] = (), *, force: bool = False
 ) -> Change:
-    return _recover_and_plan(
+    change = _recover_and_plan(
         session, options, lambda request: goals.make_relaunch_goal(request, recreate=recreate, force=force)
     )
+    if not force:
+        check_upgrade(change.state, session.settings)
+    return change
 
 
 def prepare_services(session: Session, *, as_services: bool) -> Change:
-    return _recover_and_plan(
+    change = _recover_and_plan(
         session, LaunchOptions(), lambda request: goals.make_service_goal(request, as_services=as_services)
     )
+    check_upgrade(change.state, session.settings)
+    return change
 
 
 def prepare_stop(session: Session, only: Component | None = None) -> list[Step]:

@@ -24,11 +24,11 @@ from tests.lab.operations import address, start, wait_for_connections
 from tests.lab.other_builds import DIRECTORY, OTHER, install_release
 from tests.lab.queries import find_pid
 from tests.lab.systemd import boot_with_systemd
+from tests.releases import OLDEST_ACCEPTED
 
 _DOCKER: Final = f"docker -H unix://{directory('shop')}/docker.sock"
 _AS_NOBODY: Final = "setpriv --reuid 65534 --regid 65534 --clear-groups"
 _POOL: Final = "pool.weave.local"
-_LAST_WITHOUT_DISCOVERY: Final = "509b180b"
 _LAST_WITHOUT_SETTINGS_FILE: Final = "ec73f0df"
 _SETTINGS: Final = "/var/lib/weave-config/discovery/networks.json"
 
@@ -106,7 +106,7 @@ def test_container_leaves_at_its_stop_signal_and_returns_if_it_survives(joined_p
 @pytest.mark.night
 def test_discovery_through_a_router_of_an_older_release(three_hosts):
     near, old, far = three_hosts
-    install_release(old, _LAST_WITHOUT_DISCOVERY)
+    install_release(old, OLDEST_ACCEPTED)
     old.run(f"{OTHER} launch && rm -r {DIRECTORY}", timeout=180)
     for host in (near, far):
         host.run("weave launch --no-discovery --wait $HOST2", timeout=180)
@@ -115,8 +115,8 @@ def test_discovery_through_a_router_of_an_older_release(three_hosts):
     for host in (near, old):
         host.run(f"weave dns-add api -h {_POOL}")  # Docker itself would answer for a host name
     far.run(f"docker run -d --name api --net=weave -h {_POOL} --stop-timeout 60 busybox sleep 1d")
-    assert "no labels from host2" in near.sh("weave discovery enable weave").stderr
-    wait_for_containers(near, "weave", "api.host1", "api.host3")
+    near.run("weave discovery enable weave")
+    wait_for_containers(near, "weave", "api.host1", "api.host2", "api.host3")
 
     wait_for_answer(old, "api", _POOL, *pool, address(far, "api"))
     far.run("docker kill -s TERM api")
@@ -126,7 +126,7 @@ def test_discovery_through_a_router_of_an_older_release(three_hosts):
 
     start(near, "large", f"--net=weave -l caddy={'x' * 20_000} -v {directory('weave')}/docker.sock:/socket")
     until(lambda: "leaves out large.host1" in near.sh("weave discovery ls").stderr, 30, "it is reported")
-    assert list_codes(near) == {"discovery.hosts", "discovery.labels", "discovery.mount"}
+    assert list_codes(near) == {"discovery.labels", "discovery.mount"}
     old.run("weave relaunch", timeout=180)
     wait_for_containers(near, "weave", "api.host1", "api.host2")
 

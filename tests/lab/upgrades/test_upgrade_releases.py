@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 import weave_cli
-from tests.lab.checks import until, wait_for_ping
+from tests.lab.checks import assert_refused, until, wait_for_ping
 from tests.lab.doctor.diagnosis import diagnose
 from tests.lab.launch.containers import DAEMONS, LIMIT_S, ON_SHOP, RUN, SLEEP, list_running, run
 from tests.lab.operations import address, names, report, start, wait_for_connections, write_password
@@ -153,12 +153,15 @@ def test_hosts_of_earlier_releases_keep_their_options_and_data(spare_host, commi
     if is_stopped:
         run(host, f"{OTHER} stop")
 
-    run(host, "weave relaunch")
+    stores_names = commit not in RELEASES[:3]
+    if not (stores_names or is_stopped):
+        assert_refused(host.sh("weave relaunch", timeout=LIMIT_S), "may not have stored the names")
+    run(host, "weave relaunch" if stores_names else "weave relaunch --force")
     assert (read_effective(host), report(host)["Router"]["Name"]) == (expected, name)
     assert len(host.run(_LIST_IMAGES).split()) == 1
     assert ("shop" in host.run("weave network ls")) == has_networks
     _wait_for_names(host, {("kept", kept)})
-    if has_networks and not is_stopped:
+    if stores_names and not is_stopped:
         _wait_for_names(host, {("outside", "10.9.9.9")})
     assert start(host, "new", "--net=foo") not in ("", kept)
     wait_for_ping(host, "new", kept, timeout=60)

@@ -5,6 +5,7 @@ import shutil
 
 import pytest
 
+from tests.fakes.mesh_reports import mesh_report
 from tests.unit.lifecycle.change_records import check_refused
 from tests.unit.lifecycle.machine import VOLUME
 from weave_cli.base.errors import RouterError
@@ -81,3 +82,36 @@ def test_a_processor_without_a_wrapper_gets_no_proxy(machine):
     machine.relaunch()
     assert "Nothing to restart" in machine.notices
     check_refused(machine, machine.launch, "no entrypoint wrapper", only="proxy")
+
+
+def _run_another_build(machine, monkeypatch, version, *peers):
+    """peers: their versions; None for one that does not respond, like Weave Net."""
+    machine.launch()
+    machine.make_outdated()
+    rows = [
+        {"name": "", "nickname": f"host{number}", "content": peer and {"version": peer}}
+        for number, peer in enumerate(peers, 2)
+    ]
+    monkeypatch.setattr(RouterClient, "read_report", lambda _: {**mesh_report(1), "Version": version})
+    monkeypatch.setattr(RouterClient, "inquire", lambda *_: rows)
+
+
+@pytest.mark.parametrize(
+    ("versions", "message"),
+    [
+        (("0.10.3", "0.7.0", "0.8.0", None, "0.1.0"), "this would cut off host2, host5: "),
+        (("0.2.0", "0.10.3"), "may not have stored the names"),
+    ],
+)
+def test_an_upgrade_that_loses_hosts_or_names_needs_force(machine, monkeypatch, versions, message):
+    _run_another_build(machine, monkeypatch, *versions)
+    check_refused(machine, machine.relaunch, message)
+    check_refused(machine, machine.install, message)
+    machine.relaunch(force=True)
+    assert machine.starts == 2
+
+
+def test_an_upgrade_beside_accepted_releases_and_weave_net_goes_ahead(machine, monkeypatch):
+    _run_another_build(machine, monkeypatch, "0.7.0", "0.8.0", "0.10.3", "0.11.0", None)
+    machine.relaunch()
+    assert machine.starts == 2

@@ -77,7 +77,8 @@ def launch(options: LaunchOptions, *, dry_run: bool) -> None:
     "--force",
     is_flag=True,
     help="On a host launched with --encrypt or --join, allow a change of --ipalloc-range, --port,"
-    " --dns-domain, --ipv6 or --ipv6-subnet. Make the same change on every host",
+    " --dns-domain, --ipv6 or --ipv6-subnet. Make the same change on every host. Also allow"
+    " an upgrade that cuts off hosts with an unsupported release",
 )
 @dry_run_option
 @router_options

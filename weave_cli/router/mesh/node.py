@@ -60,6 +60,11 @@ MERGING_FEATURE = "Merging"
 _REPLACED = Failure("it had stalled, and a new connection replaces it")
 
 
+def is_too_old(features: Mapping[str, str]) -> bool:
+    """Whether the peer is one of our routers from before MIN_RELEASE. Go routers have neither feature."""
+    return sends_to_all(features) and _REPLACES_FEATURE not in features
+
+
 class MeshNode:
     """One router's part of the mesh. `port` is the default for addresses without one."""
 

@@ -11,7 +11,14 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Final, Self
 
-from weave_cli.base.connection_failures import Failure, FailureCode, MergeObstacle, MeshSide, MeshSides
+from weave_cli.base.connection_failures import (
+    MIN_RELEASE,
+    Failure,
+    FailureCode,
+    MergeObstacle,
+    MeshSide,
+    MeshSides,
+)
 from weave_cli.base.errors import RemoteProtocolError, UsageError
 from weave_cli.base.json_values import Json
 from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
@@ -98,6 +105,15 @@ def _decode_side(side: Json) -> MeshSide:
 def explain_address_conflict(us: PeerName, now: float) -> bytes:
     """Return the broadcast by which this host reports itself: the others cannot see the conflict."""
     failure = Failure("its addresses were taken over: run 'weave rejoin' there", FailureCode.PEER_MUST_REJOIN)
+    return _report_ourselves(us, failure, now)
+
+
+def explain_old_release(us: PeerName, now: float) -> bytes:
+    """Return the broadcast that tells a refused router why. It shows the message of an unknown code."""
+    return _report_ourselves(us, Failure(f"it needs weave {MIN_RELEASE} or later on the other hosts"), now)
+
+
+def _report_ourselves(us: PeerName, failure: Failure, now: float) -> bytes:
     return encode_gossip(Gossip(CHANNEL, us, _Update({us: failure}).encode(now)))
 
 

@@ -11,7 +11,7 @@ import logging
 from collections.abc import Callable, Container, Mapping
 from typing import Final
 
-from weave_cli.base.connection_failures import Failure, FailureCode
+from weave_cli.base.connection_failures import MIN_RELEASE, Failure, FailureCode
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.daemon.rate_limited_log import RateLimitedLog, message_kind
@@ -23,7 +23,8 @@ from weave_cli.router.datapath.overlay_connections import OverlayConnections
 from weave_cli.router.mesh.events import CloseConnection, DataPending, Dial, PeersForgotten, RoutesChanged
 from weave_cli.router.mesh.failure_detector import choose_idle_s, is_silent
 from weave_cli.router.mesh.name_conflicts import EarlierConnection
-from weave_cli.router.mesh.node import MeshNode
+from weave_cli.router.mesh.node import MeshNode, is_too_old
+from weave_cli.router.mesh.rejections import explain_old_release
 from weave_cli.router.mesh.topology import sends_to_all
 from weave_cli.router.peers.name_guard import NameGuard
 from weave_cli.router.peers.peer_contacts import PeerContacts
@@ -41,6 +42,7 @@ _DIAL_LOG_INTERVAL_S: Final = 300.0
 _GO_WITHOUT_IPV6: Final = Failure(
     "the peer runs Weave Net, which has no IPv6 overlay: connect to its IPv4 address"
 )
+_TOO_OLD: Final = Failure(f"the peer runs a release of weave before {MIN_RELEASE}", FailureCode.OLD_RELEASE)
 
 
 class MeshRunner:
@@ -124,6 +126,11 @@ class MeshRunner:
             else:
                 # Close at once: the peer may be in another mesh, whose other hosts would soon dial us.
                 link.close(Failure.from_error(error))
+            return
+        if is_too_old(features.extra):
+            self._node.rejections.add(features.name, link.remote_ip, _TOO_OLD, now)
+            link.send((Tag.BROADCAST, explain_old_release(self._node.local_peer.name, now)))
+            link.close_soon(_TOO_OLD)
             return
         # Only Go routers lack the handshake feature that sends_to_all checks.
         if is_ipv6(link.remote_ip) and not sends_to_all(features.extra):

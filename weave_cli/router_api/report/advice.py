@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 from weave_cli.base.connection_failures import (
     CLOCK_SKEW_LIMIT_S,
+    MIN_RELEASE,
     PASSWORD_FAILURES,
     Failure,
     FailureCode,
@@ -63,6 +64,7 @@ REFUSALS: Final = {
     FailureCode.NOT_ADMITTED: "this host was revoked, or needs an invitation",
     FailureCode.PEER_NOT_ADMITTED: "it was revoked, or needs an invitation",
     FailureCode.UNKNOWN_ADDRESS: "without encryption, it does not admit this host's public address",
+    FailureCode.OLD_RELEASE: f"it runs a release before {MIN_RELEASE}",
     FailureCode.NAME_CONFLICT: "two hosts have the same peer name",
     FailureCode.ADDRESS_CONFLICT: "both hosts claim the same addresses",
     FailureCode.PEER_MUST_REJOIN: "its addresses were taken over",
@@ -102,6 +104,11 @@ def _explain_refusal(code: FailureCode, address: str, router: Router, listed: Se
             return Advice(
                 "without encryption, a host admits only private addresses and the hosts that it knows",
                 advise_on_admission(),
+            )
+        case FailureCode.OLD_RELEASE:
+            return Advice(
+                f"this version connects only to weave {MIN_RELEASE} and later, and to Weave Net",
+                advise("install this version on that host, and run 'weave relaunch' there"),
             )
         case FailureCode.NAME_CONFLICT:
             meaning = "two hosts have the same peer name: one is a copy of the other"
