@@ -46,7 +46,6 @@ def make_fake_host(engine: FakeEngine) -> Host:
         prepare_control_socket=lambda _: None,
         restoring_addresses=lambda *_: nullcontext(),
         serve_handover=nullcontext,
-        discard_saved_names=lambda: None,
         uninstall_services=lambda: engine.calls.append("uninstall services"),
         is_proxy_listening=lambda: is_running("weaveproxy"),
         is_plugin_listening=lambda: is_running("weaveplugin"),

@@ -21,7 +21,6 @@ from weave_cli.attach.addresses.comparison import UsageComparison
 from weave_cli.attach.addresses.messages import Read, Usage
 from weave_cli.attach.addresses.states import State
 from weave_cli.attach.addresses.table import AddressTable, Key
-from weave_cli.attach.legacy import restore_names
 from weave_cli.attach.records import add_container_names, publish_record
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError
@@ -48,7 +47,6 @@ def registering_addresses(client: Docker, api: RouterClient, reporter: Reporter)
     with pause_allocation():
         yield
         used = restore_router_state(client, api, reporter)
-    restore_names(client, api, reporter)
     warn_about_conflicts(client, api, used, reporter)
 
 

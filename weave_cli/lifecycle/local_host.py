@@ -16,7 +16,6 @@ from weave_cli.attach.bridge import (
     tear_down,
     warn_about_firewall,
 )
-from weave_cli.attach.legacy import discard_names
 from weave_cli.attach.router_restore import registering_addresses
 from weave_cli.base.plan import PlannedAction
 from weave_cli.base.reporter import Reporter
@@ -63,7 +62,6 @@ class Host:
     prepare_control_socket: Callable[[str], None]
     restoring_addresses: Callable[[Docker, RouterClient, Reporter], AbstractContextManager[None]]
     serve_handover: Callable[[], AbstractContextManager[None]]
-    discard_saved_names: Callable[[], None]
     uninstall_services: Callable[[], None]
 
     is_proxy_listening: Callable[[], bool]
@@ -101,7 +99,6 @@ LOCAL_HOST: Final = Host(
     prepare_control_socket=prepare_run_directory,
     restoring_addresses=registering_addresses,
     serve_handover=serve_handover,
-    discard_saved_names=discard_names,
     uninstall_services=services.uninstall,
     is_proxy_listening=lambda: find_proxy() is not None,
     is_plugin_listening=plugin_sockets.is_plugin_listening,

@@ -99,7 +99,6 @@ class Planner:
             build = [] if state.has_image else [PlannedAction("build", "image", image_name())]
             yield Step(host.build_image).interruptible().showing(build)
         if "router" in self._new:
-            yield Step(storage.save_names, state.config)
             yield Step(storage.redeem_token).interruptible()
         if self._replaces and not goal.is_launch:
             yield Step(host.start_recovery_job, as_service=state.has_units or goal.as_services)

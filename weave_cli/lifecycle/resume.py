@@ -38,7 +38,6 @@ def resume(session: Session) -> None:
 def start_other_build(session: Session, copies: list[tuple[ContainerCopy, str]]) -> None:
     session.host.install_failfast_spec(session.reporter)
     session.host.remove_dead_sockets()
-    session.host.discard_saved_names()  # they would be out of date at the next launch
     with using_state(session.client, session.settings, session.reporter):
         for copy, image in copies:
             start_copy(session.client, copy, image)

@@ -11,7 +11,6 @@ from contextlib import nullcontext, suppress
 from dataclasses import replace
 from itertools import chain
 
-from weave_cli.attach.legacy import save_names
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError, WeaveError
 from weave_cli.base.names import PROXY_CONTAINER, TAP_DEVICE, WAIT_TIMEOUT_S, image_name
@@ -253,7 +252,7 @@ def record_stop(session: Session, only: Component | None) -> None:
 
 
 def prepare_next_launch(session: Session) -> None:
-    """Build the image and save names before the router stops. A failure does not prevent the stop.
+    """Build the image before the router stops. A failure does not prevent the stop.
 
     Otherwise the launch would build the image while the sleeve overlay and weaveDNS are down.
     """
@@ -265,4 +264,3 @@ def prepare_next_launch(session: Session) -> None:
             session.host.ensure_image(session.client, session.reporter)
     except WeaveError as error:
         session.reporter.notice(f"WARNING: the image for the next launch was not built: {error.message}")
-    save_names(session.client, session.settings, session.reporter)

@@ -53,7 +53,7 @@ _CHANGES = {
     "install": (
         "weave",
         _INSTALL,
-        "store_old_config, save_names, redeem_token, start_recovery_job, begin, report_lost_state,"
+        "store_old_config, redeem_token, start_recovery_job, begin, report_lost_state,"
         " restore_volume, hold_dns_socket, set_restart_policy weave, stop weave, move_state,"
         " create router weave-router.service, stop weave-router.service, store_key, allow_bridge_traffic,"
         " start router weave-router.service, wait router weave-router.service, confirm_membership",

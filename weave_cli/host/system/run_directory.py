@@ -21,8 +21,6 @@ from weave_cli.host.system.firewall_lock import share_lock
 
 TMPFILES: Final = "/etc/tmpfiles.d/weave.conf"
 _INTERVAL_S: Final = 2.0
-#: Holds the DNS names between the stop and the launch of an upgrade.
-SAVED_NAMES: Final = f"{RUN_DIRECTORY}/names.json"
 
 
 def prepare_run_directory(http_address: str) -> None:
@@ -66,8 +64,7 @@ def list_missing_files() -> list[str]:
 
 def list_files() -> list[str]:
     """Return the files that `remove_files` removes, except locks and stale sockets."""
-    files = [TMPFILES] if own_files.is_ours(TMPFILES) else []
-    return [*files, SAVED_NAMES] if on_host(SAVED_NAMES).exists() else files
+    return [TMPFILES] if own_files.is_ours(TMPFILES) else []
 
 
 def remove_files() -> None:

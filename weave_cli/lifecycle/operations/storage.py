@@ -5,7 +5,6 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import replace
 
-from weave_cli.attach import legacy
 from weave_cli.base.errors import StoreError
 from weave_cli.base.names import CONFIG_DIRECTORY, DEFAULT_RANGE, WAIT_VOLUME
 from weave_cli.deploy import own_containers, recovery_job, state_files, volumes
@@ -77,10 +76,6 @@ def confirm_membership(session: LaunchSession, *, is_new: bool) -> None:
 
 def store_secret_copy(session: LaunchSession) -> None:
     session.enrolment.finish(session.config)
-
-
-def save_names(session: Session, config: HostConfig) -> None:
-    legacy.save_names(session.client, config.router_settings(session.settings), session.reporter)
 
 
 def restore_volume(session: Session) -> None:
