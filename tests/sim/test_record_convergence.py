@@ -10,7 +10,7 @@ import pytest
 from tests.fakes.network import FakeNetwork, Station
 from tests.fakes.records import make_record
 from tests.sim.seeds import with_seeds
-from weave_cli.router.dns.records.messages import CHANNEL, Stamp, Update, shared_part
+from weave_cli.router.dns.records.messages import CHANNEL, shared_part
 from weave_cli.router.dns.records.replication import RecordReplicator
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router_api.compose_services import ComposeService
@@ -164,17 +164,3 @@ def test_compose_services_reach_all_hosts_and_outlast_their_own(discovery: bool,
     network.stop(1)
     network.run_for(60)
     assert network.records[3].table.services.has_name("cache")
-
-
-def test_downgraded_host_loses_its_compose_services() -> None:
-    network = RecordNetwork(5, discovery=True)
-    origin = network.stations[1]
-    network.records[1].put_services(frozenset({ComposeService("shop", "db", ("id-shop",))}), network.now)
-    network.put(1, "web")
-    network.run_for(2)
-    observer = network.records[2]
-    without_list = Update(Stamp(origin.node.uid_of(origin.name), 9), 0, {}).encode(network.now)
-    observer.on_broadcast(origin.name, without_list, network.now)
-    assert observer.table.services.has_name("db")
-    observer.on_unicast(origin.name, without_list, network.now)
-    assert not observer.table.services.by_host

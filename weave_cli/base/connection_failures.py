@@ -147,7 +147,7 @@ class Failure:
     code: FailureCode = FailureCode.OTHER
     #: With CLOCK_SKEW: the peer's clock minus ours, in seconds.
     skew_s: int | None = None
-    #: With SEED_MISMATCH, unless an older router reports it.
+    #: With SEED_MISMATCH, if both meshes have described themselves.
     sides: MeshSides | None = None
 
     def __str__(self) -> str:

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.json_values import Json, JsonError
-from weave_cli.router_api.container_records import MAX_TEXT_LENGTH, ContainerRecord
+from weave_cli.router_api.container_records import MAX_TEXT_LENGTH
 from weave_cli.router_api.endpoints import Call
 from weave_cli.router_api.responses import check_present
 
@@ -23,18 +22,6 @@ class ComposeService(NamedTuple):
     """The IDs of its weave networks, as in container records."""
     neighbours: tuple[str, ...] = ()
     """The project's services that share a network of another driver with it. Valid only on its host."""
-
-
-def is_in_project(record: ContainerRecord, project: str) -> bool:
-    """Whether a container is known to belong to a project.
-
-    Releases up to 0.7.0 neither publish nor relay the project, but Compose's default names contain it.
-    """
-    if record.project or not record.service:
-        return record.project == project
-    return (
-        re.fullmatch(rf"{re.escape(project)}[-_]{re.escape(record.service)}[-_]\d+", record.name) is not None
-    )
 
 
 def put_compose_services(services: Iterable[ComposeService]) -> Call[None]:

@@ -50,11 +50,6 @@ def describe_missing_overlay(router: Router) -> str:
         )
     else:
         cause = f"UDP packets reach it, but none come back. A firewall may block {ports} towards this host."
-        if connection["Outbound"]:
-            cause += (
-                "\nIf that host has several addresses and a release before 0.10.0, it replies from another"
-                " one: upgrade it."
-            )
     return f"WARNING: this host is connected to {ip}, but containers cannot reach each other yet.\n{cause}"
 
 

@@ -286,7 +286,6 @@ class Reserves:
     def _choose_grant(self, subnet: Cidr, demand: Demand, hosts: int) -> list[Range]:
         if len(self._pool.ring.entries) >= MAX_RING_ENTRIES:
             return []
-        subnet = self._pool.ip_ranges.get(subnet, subnet)  # 0.6.0 asks for the whole subnet
         area = self._areas.get(subnet)
         if area is None:  # the request has overtaken the network's definition
             area = find_areas([subnet, *self._subnets], self._pool.whole)[subnet]

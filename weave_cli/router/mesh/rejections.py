@@ -176,8 +176,6 @@ class Rejections(Gossiper):
         if (previous := self._rejections.pop(name, None)) and now - previous.last_at < _LIFETIME_S:
             first_at = previous.first_at
             ip = ip or previous.ip
-            if failure.sides is None and failure.code is previous.failure.code:  # older routers omit them
-                failure = replace(failure, sides=previous.failure.sides)
         self._rejections[name] = Rejection(failure, ip, first_at, now, now if self._is_known(name) else None)
         if len(self._rejections) > _MAX_PEERS:
             del self._rejections[next(iter(self._rejections))]

@@ -170,10 +170,7 @@ def _explain_blocked_relay(host: Host, relay: str, port: int) -> Host:
         host,
         state=HostState.NOT_RESPONDING,
         reason=f"UDP {port} to its relay {relay} is blocked",
-        # Earlier releases do not resume sleeve after its timeout.
-        fix=advise(
-            f"open UDP port {port} between this host and the relay; upgrade a relay older than 0.10.1"
-        ),
+        fix=advise(f"open UDP port {port} between this host and the relay"),
         is_relay_blocked=True,
     )
 

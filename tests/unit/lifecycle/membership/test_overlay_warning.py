@@ -25,10 +25,9 @@ def test_one_working_connection_or_none_at_all_needs_no_warning(states):
 
 
 @pytest.mark.parametrize("outbound", [True, False])
-def test_missing_replies_may_come_from_another_address_of_a_dialled_host(outbound):
+def test_missing_replies_are_reported(outbound):
     warning = describe((False, False), (True, False), outbound=outbound)
     assert "connected to 10.0.0.3" in warning and "none come back" in warning
-    assert ("several addresses" in warning) == outbound
 
 
 @pytest.mark.parametrize("theirs", [True, False])

@@ -33,14 +33,6 @@ def test_donor_that_ignores_the_range_is_asked_for_nothing_else():
     assert mesh.list_free(two) == []
 
 
-def test_host_that_ignores_the_range_is_granted_nothing_else():
-    mesh = ReserveMesh("10.32.9.0/24", ip_range="10.32.9.16/28")
-    mesh.join()
-    older = mesh.join(knows_ip_range=False)
-    assert mesh.list_free(older)
-    assert sorted(mesh.run(older) for _ in range(16)) == list(range(16, 32))
-
-
 @pytest.mark.parametrize("requested", ["10.48.8.0/24", "10.48.8.128/25"])
 def test_range_of_a_subnet_outside_the_allocation_range(tmp_path, requested):
     addresses = Addresses(tmp_path / "weave.db")

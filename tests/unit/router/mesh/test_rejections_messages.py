@@ -55,13 +55,6 @@ def test_report_of_a_peer_about_itself_does_not_circulate() -> None:
     assert rejections.on_broadcast(blocked, data, 30.0), "a later attempt"
 
 
-def test_an_older_router_does_not_erase_the_sizes_of_the_meshes() -> None:
-    rejections, row = Rejections(lambda name: False), {"code": "seed-mismatch", "message": "", "skew": None}
-    for message in (row | {"meshes": _SIDES}, row):
-        rejections.on_broadcast(PeerName(1), encode(message), 0.0)
-    assert [rejection.failure.sides for rejection in rejections.current(0.0).values()] == [_SIDES]
-
-
 def test_unknown_codes_and_keys_are_accepted() -> None:
     assert receive(encode({"code": "new", "message": "text", "skew": None, "extra": 1})) == [Failure("text")]
 

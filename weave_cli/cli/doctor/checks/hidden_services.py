@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterator, Sequence
 from weave_cli.base.fixes import advise
 from weave_cli.cli.doctor.findings import Finding, note
 from weave_cli.net.addresses import format_address
-from weave_cli.router_api.compose_services import is_in_project
 from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord
 
 
@@ -26,11 +25,11 @@ def find_hidden_services(
     services = {
         record.service: record
         for record in known
-        if is_in_project(record, client.project)
+        if record.project == client.project
         and record.service != client.service
         and _list_named(client, record, record.service)
     }
-    foreign = [record for record in local if not is_in_project(record, client.project)]
+    foreign = [record for record in local if record.project != client.project]
     for name, own in sorted(services.items()):
         for other in foreign:
             addresses = {
@@ -47,7 +46,7 @@ def find_hidden_services(
 
 
 def _advise(client: ContainerRecord, own: ContainerRecord, known: Sequence[ContainerRecord]) -> str:
-    foreign = [record for record in known if not is_in_project(record, client.project)]
+    foreign = [record for record in known if record.project != client.project]
     taken = {e.network_id for record in foreign for e in _list_named(client, record, own.service)}
     free = {endpoint.network_id for endpoint in _list_named(client, own, own.service)} - taken
     names = [f"{own.service}.{e.network_name}" for e in client.endpoints if e.network_id in free]

@@ -13,7 +13,6 @@ from weave_cli.cli.doctor.findings import Finding, note
 from weave_cli.engine.client import Docker
 from weave_cli.engine.lookup import list_container_rows
 from weave_cli.engine.restart_advice import advise_on_restart
-from weave_cli.router_api.compose_services import is_in_project
 from weave_cli.router_api.container_records import ContainerRecord, parse_record
 from weave_cli.router_api.discovery import PROJECT_LABEL, SERVICE_LABEL
 from weave_cli.router_api.report.decisions import advise_on_lost_host
@@ -99,7 +98,7 @@ def _find_hidden(
 ) -> tuple[ContainerRecord, ContainerRecord] | None:
     """Return a client, and a container that it would get for the service's name without that service."""
     name = service["Service"]
-    own = [(origin, record) for origin, record in records if is_in_project(record, service["Project"])]
+    own = [(origin, record) for origin, record in records if record.project == service["Project"]]
     if any(record.service == name for _, record in own):
         return None
     named = [

@@ -61,8 +61,7 @@ def _check_low_mtu(mtu: MtuReport, *, can_fragment: bool) -> Iterator[Finding]:
             "connections.low-mtu",
             f"an MTU of {value} is too low for IPv6, and may be for QUIC, also within one host",
             why="another host has WEAVE_MTU, or containers that keep this MTU",
-            fix=advise("Unless a path needs that MTU, upgrade all hosts.")
-            + advise_on_fixed_mtu(MIN_IPV6_MTU),
+            fix=advise_on_fixed_mtu(MIN_IPV6_MTU),
         )
     elif is_at_minimum(mtu) and not mtu["IsExplicit"] and mtu.get("Narrowest", value) < value:
         # An explicit MTU ends the limit on the route in the tunnel, but not that of the default route.

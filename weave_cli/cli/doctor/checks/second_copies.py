@@ -17,7 +17,6 @@ from weave_cli.cli.doctor.findings import Finding, note, warning
 from weave_cli.engine.facts import Facts, has_restart_policy, read_networks
 from weave_cli.engine.failed_starts import failed_without_plugin
 from weave_cli.engine.lookup import inspect_rows, list_container_rows
-from weave_cli.router_api.compose_services import is_in_project
 from weave_cli.router_api.container_records import parse_record
 from weave_cli.router_api.discovery import ONEOFF_LABEL, PROJECT_LABEL, SERVICE_LABEL
 from weave_cli.router_api.report.reports import Report
@@ -75,7 +74,7 @@ def list_other_hosts(report: Report, project: str, service: str, networks: Colle
         record = parse_record(row)
         # Containers of `docker compose run` and of hooks lack the service's name.
         named_on = {endpoint.network_id for endpoint in record.endpoints if service in endpoint.names}
-        if is_in_project(record, project) and not named_on.isdisjoint(networks):
+        if record.project == project and not named_on.isdisjoint(networks):
             origins.add(row["Origin"])
     return sorted(nicknames[origin] or origin for origin in origins if origin in nicknames)
 

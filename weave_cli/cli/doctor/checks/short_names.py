@@ -10,7 +10,6 @@ from typing import Final
 
 from weave_cli.cli.doctor.checks.docker_dns import list_values
 from weave_cli.engine.facts import Facts
-from weave_cli.router_api.compose_services import is_in_project
 from weave_cli.router_api.container_records import ContainerRecord, list_scoped_names
 from weave_cli.router_api.report.dns import DnsService
 
@@ -49,7 +48,7 @@ def list_remote_names(
     own: set[str] = set()
     foreign: set[str] = set()
     for record in known:
-        is_own = bool(client.project) and is_in_project(record, client.project)
+        is_own = bool(client.project) and record.project == client.project
         group = here if record.id in local else own if is_own else foreign
         for endpoint in record.endpoints:
             if endpoint.network_id in networks and not endpoint.is_blocked_for(client.endpoints):

@@ -20,7 +20,7 @@ from weave_cli.engine.client import Docker, read_info
 from weave_cli.engine.gateway_network import inspect_gateway, is_replaceable
 from weave_cli.engine.gateway_settings import NAME_OPTION
 from weave_cli.engine.lookup import list_network_rows
-from weave_cli.host.netlink.routes import is_default_route, list_routes
+from weave_cli.host.netlink.routes import list_routes
 from weave_cli.net.addresses import Cidr, parse_cidr
 from weave_cli.router_api.shared_networks import NetworkEntry
 
@@ -37,12 +37,7 @@ class HostRoute(NamedTuple):
 def list_host_routes(peers: Iterable[PeerFacts]) -> list[HostRoute]:
     """Return all routes of this host, and those of the peers that overlap with weave's subnets."""
     routes = [HostRoute(_THIS_HOST, *route) for route in list_routes()]
-    routes += (
-        HostRoute(peer.nickname, route, device)
-        for peer in peers
-        for route, device in peer.overlaps
-        if not is_default_route(route)  # releases before 0.8.0 report those of a VPN
-    )
+    routes += (HostRoute(peer.nickname, route, device) for peer in peers for route, device in peer.overlaps)
     return routes
 
 

@@ -1,14 +1,13 @@
 """Chooses this host's MTU, so that all hosts arrive at the same one. No I/O.
 
 Each router announces a limit, and uses the lowest limit in the mesh. A limit covers what only that router
-knows: its paths, and the hosts that are away or announce nothing. It never includes the announcement of a
+knows: its paths, and the hosts that are away. It never includes the announcement of a
 host in the mesh, or two hosts would hold each other down forever.
 See docs/internals/data-path.md#all-hosts-agree-on-one-mtu.
 
 Unless WEAVE_MTU sets the limit, it is the lowest MTU that the default route and the routes to neighbours
-allow. A wider route does not raise it, because a switch may not carry what the interface allows. Two kinds of
-hosts lower it further. A neighbour that announces nothing cannot follow us, so the size of its heartbeats
-counts. An absent host's last limit counts, because new containers must reach that host when it returns.
+allow. A wider route does not raise it, because a switch may not carry what the interface allows. An absent
+host's last limit also counts, because new containers must reach that host when it returns.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ from weave_cli.router.datapath.mtu.channel import Announcement
 RISE_DELAY_S: Final = 5.0
 #: A host that owns no addresses has left for good after this time. It is usually enough for a restart.
 DEPARTURE_S: Final = 60.0
-#: WEAVE_MTU and earlier releases on other hosts cannot lower the MTU below what every IPv4 host accepts.
+#: WEAVE_MTU on other hosts cannot lower the MTU below what every IPv4 host accepts.
 _MIN_MTU: Final = 576
 _NO_LIMIT: Final = 65_535
 
@@ -52,14 +51,12 @@ class Observation:
     containers: int
     #: Whether the MTU of running containers can be changed.
     has_proxy: bool
-    #: The other hosts in the mesh. Go routers and releases before 0.7.0 announce nothing.
+    #: The other hosts in the mesh. Go routers announce nothing.
     hosts: Mapping[PeerName, Announcement | None]
     #: The hosts that own addresses, and are therefore expected back.
     owners: Collection[PeerName]
     #: What the route to each neighbour allows.
     paths: Mapping[PeerName, int]
-    #: The MTU of each neighbour, from the size of its heartbeats.
-    heard: Mapping[PeerName, int]
 
 
 class MtuAgreement:
@@ -155,7 +152,7 @@ class MtuAgreement:
     def _record_hosts(self, seen: Observation) -> None:
         for name, announcement in seen.hosts.items():
             known = self._hosts.get(name, HostLimits())
-            own = seen.heard.get(name, known.own) if announcement is None else announcement.limit
+            own = known.own if announcement is None else announcement.limit
             self._hosts[name] = HostLimits(path=seen.paths.get(name, known.path), own=own)
 
     def _forget_departed(self, seen: Observation, now: float) -> None:

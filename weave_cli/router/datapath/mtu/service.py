@@ -110,7 +110,7 @@ class MtuService:
         mtu = self._agreement.mtu
         is_explicit = self._context.options.mtu is not None
         announced = {name: host for name, host in seen.hosts.items() if host is not None}
-        theirs = {**seen.heard, **{name: host.mtu for name, host in announced.items()}}
+        theirs = {name: host.mtu for name, host in announced.items()}
         cause = self._agreement.find_cause()
         return MtuReport(
             Value=mtu,
@@ -188,7 +188,6 @@ class MtuService:
             },
             owners=self._users.list_watched(),
             paths=self._measure_paths(),
-            heard=self._datapath.connections.vxlan.list_peer_mtus(),
         )
         self._agreement.update(self._seen, asyncio.get_running_loop().time())
         return self._seen

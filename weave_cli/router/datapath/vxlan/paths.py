@@ -111,10 +111,6 @@ class VxlanPaths(Paths[VxlanConnection]):
         for conn_id in list(self.overlays):
             self.drive(conn_id, lambda overlay, now: overlay.set_mtu(mtu, now))
 
-    def list_peer_mtus(self) -> dict[PeerName, int]:
-        """The MTU of each neighbour whose large heartbeats have arrived."""
-        return {each.neighbour.name: each.peer_mtu for each in self.overlays.values() if each.peer_mtu}
-
     def set_relays(self, names: frozenset[PeerName]) -> None:
         """Set the relays, which need faster heartbeats because sleeve is in active use on their paths."""
         changed = names.symmetric_difference(self._relays)

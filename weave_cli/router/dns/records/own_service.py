@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence, Set
 from typing import NamedTuple
 
 from weave_cli.router.dns.records.table import Member, RecordTable, fold_relative
-from weave_cli.router_api.compose_services import ComposeService, is_in_project
+from weave_cli.router_api.compose_services import ComposeService
 from weave_cli.router_api.container_records import ContainerRecord
 
 
@@ -36,14 +36,7 @@ class OwnService(NamedTuple):
 
     def admits(self, record: ContainerRecord) -> bool:
         """Whether the client may get this container for the service's name."""
-        if is_in_project(record, self.project):
-            return True
-        # A container of an earlier release may be a replica if it has the same service name and networks.
-        networks = {endpoint.network_id for endpoint in record.endpoints}
-        return not record.project and any(
-            listing.name == record.service and listing.networks and networks.issuperset(listing.networks)
-            for listing in self.listings
-        )
+        return record.project == self.project
 
 
 def is_service_name(records: RecordTable, name: str) -> bool:
@@ -58,11 +51,11 @@ def find_own_service(records: RecordTable, name: str, client: ContainerRecord) -
         return None
     listings = records.services.find(name, client)
     networks = {endpoint.network_id for endpoint in client.endpoints}
-    # A host lists a new service only after a delay, and one with an earlier release never does.
+    # A host lists a new service only after a delay.
     is_running = any(
         endpoint.network_id in networks
         and fold_relative(stored.record.service) == name
-        and is_in_project(stored.record, client.project)
+        and stored.record.project == client.project
         for stored, endpoint in records.find_name(name)
     )
     removed = records.services.removed

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterable, Mapping
-from dataclasses import replace
 from itertools import islice
 from typing import Final, NamedTuple, Protocol
 
@@ -41,7 +40,7 @@ MAX_MESH_BYTES: Final = 48 << 20
 #: Minimum interval between two passes over the topology, and between two batches of requests.
 _STEP_S: Final = 0.1
 _REQUESTS_PER_STEP: Final = 16
-#: Pauses between requests to one host. Go routers and earlier releases never respond, so the list ends.
+#: Pauses between requests to one host. Go routers never respond, so the list ends.
 _RETRY_DELAYS_S: Final = (0.3, 0.7, 2.0, 5.0)
 
 
@@ -120,8 +119,7 @@ class RecordReplicator(Gossiper):
         shared = self._list_shared_services()
         if shared != previous or shared != self._announced_services:
             self._announced_services = shared
-            # Earlier releases drop unknown keys from the broadcasts that they relay, but not from unicasts.
-            # A bare stamp makes each host request one.
+            # Only a snapshot carries the services. A bare stamp makes each host request one.
             self._advance(now)
             self.channel.broadcast(self._make_confirmation())
 
@@ -195,9 +193,6 @@ class RecordReplicator(Gossiper):
     def on_unicast(self, source: PeerName, data: bytes, now: float) -> None:
         message = decode_message(data)
         if isinstance(message, Update):
-            if message.since == 0 and message.services is None:
-                # An earlier release, which would never withdraw the list from before a downgrade.
-                message = replace(message, services=frozenset())
             self._apply(source, message, now)
         elif isinstance(message, RecordRequest):
             # A confirmation of version 0 would look like a snapshot without services.

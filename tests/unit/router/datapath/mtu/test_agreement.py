@@ -30,7 +30,6 @@ class Host:
     containers: int = 0
     current: int = 0
     paths: dict = field(default_factory=dict)
-    heard: dict = field(default_factory=dict)
 
     def __post_init__(self):
         self.agreement = MtuAgreement(self.explicit, {})
@@ -66,7 +65,6 @@ class Mesh:
                     hosts=others | self.earlier | dict.fromkeys(self.unannounced),
                     owners=self.owners,
                     paths=host.paths,
-                    heard=host.heard,
                 )
                 host.agreement.update(observation, self.now)
                 host.announcement = Announcement(
@@ -151,12 +149,6 @@ def test_an_explicit_mtu_never_changes_and_others_follow_it_down():
     mesh.hosts[C] = Host(1400)
     mesh.run()
     assert mesh.mtus == [1420, 1400, 1400]
-
-
-def test_the_heartbeats_of_an_earlier_release_count_for_all():
-    mesh = Mesh({A: Host(1450, heard={C: 1400}), B: Host(1450)})
-    mesh.unannounced = {C}
-    assert mesh.run() == {1400}
 
 
 @pytest.mark.refrains("change the MTU")

@@ -278,13 +278,6 @@ def test_answer_waits_for_the_record_of_the_client_and_is_not_shared(names):
     assert names.prepare(UNKNOWN_CLIENT, "redis").client is UNKNOWN_CLIENT
 
 
-@pytest.mark.parametrize(("name", "listed"), [("shop-redis-1", ()), ("shop_redis_1", ()), ("cache", _LISTED)])
-def test_own_service_on_an_earlier_release(names, name, listed):
-    names.table.put_services(US, frozenset(listed))
-    names.put(container("", "redis", _OWN, "shop", name=name))
-    assert names.ask(start(names, _APP), "redis") == _OWN
-
-
 @pytest.mark.parametrize(("network", "answer"), [("default", "NXDOMAIN"), ("unshared", _FOREIGN)])
 def test_stopped_service_on_a_bridge(names, network, answer):
     rows = [
