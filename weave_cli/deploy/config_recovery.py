@@ -40,18 +40,16 @@ from weave_cli.deploy.config_values import DOCKER_ARGS, NAMES, Section, Values, 
 from weave_cli.deploy.container_copies import ContainerCopy, copy_container, read_copied_password
 from weave_cli.deploy.extra_options import format_extra_options
 from weave_cli.deploy.host_config import HostConfig, read_config, write_config
-from weave_cli.deploy.host_state import STAGED_SUFFIX
 from weave_cli.deploy.launch_options import COMPONENTS, Component, container_name
 from weave_cli.deploy.managed_plugin import find_ours
 from weave_cli.deploy.resumer import list_stored_copies
-from weave_cli.deploy.service_units import SERVICE_PASSWORD, UNIT_HEADER, UNITS, read_command, read_given
+from weave_cli.deploy.service_units import SERVICE_PASSWORD, UNITS, read_command, read_given
 from weave_cli.deploy.specs import CAPABILITIES, LOG_LIMITS, MAPPED_CAPABILITIES
 from weave_cli.deploy.state_files import find_state_directory
 from weave_cli.engine import lookup
 from weave_cli.engine.client import Docker
 from weave_cli.engine.managed_spec import ManagedPlugin
 
-_FIRST_WITH_CONFIG: Final = "0.4"
 #: Arguments and variables of daemons that a launch takes under another name.
 _RENAMED: Final = {
     "--http-addr": "WEAVE_HTTP_ADDR",
@@ -131,22 +129,16 @@ def _add_network_file(client: Docker, settings: Settings, config: HostConfig) ->
     return replace(config, password=config.password or password, is_member=True)
 
 
-def _is_described(stored: HostConfig, section: Section, version: str) -> bool:
-    return section in stored.daemons and not is_older(version, _FIRST_WITH_CONFIG)
-
-
 def _read_containers(client: Docker, settings: Settings, stored: HostConfig) -> Iterator[_Launched]:
     copies = {copy["name"]: copy for copy in list_stored_copies(client)}
     for component in COMPONENTS:
+        if component in stored.daemons:
+            continue
         name = container_name(component, settings)
         container = lookup.find_our_container(client, name)
-        if container and container.version and _is_described(stored, component, container.version):
-            continue
-        if component in stored.daemons and lookup.find_our_container(client, name + STAGED_SUFFIX):
-            continue  # a relaunch has already migrated it, and may have stored new options
         if container is not None and container.version is not None:
             yield _read_container(client, component, copy_container(client, container))
-        elif name in copies and not _is_described(stored, component, copies[name]["config"]["Labels"][LABEL]):
+        elif name in copies:
             yield _read_container(client, component, copies[name])
 
 
@@ -231,7 +223,7 @@ def _find_extra_options(client: Docker, component: Component, copy: ContainerCop
 def _read_units(stored: HostConfig) -> Iterator[_Launched]:
     for component, unit in UNITS.items():
         text = services.read_unit(unit)
-        if text is None or (component in stored.daemons and text.startswith(UNIT_HEADER)):
+        if text is None or component in stored.daemons:
             continue
         values, peers = parse_command(component, command := read_command(text))
         with suppress(ValueError):  # the unit was edited
@@ -244,7 +236,7 @@ def _read_units(stored: HostConfig) -> Iterator[_Launched]:
 
 def _read_managed(client: Docker, stored: HostConfig) -> Iterator[_Launched]:
     plugin = find_ours(client)
-    if plugin is not None and not _is_described(stored, "swarm-plugin", plugin.version or ""):
+    if plugin is not None and "swarm-plugin" not in stored.daemons:
         yield _Launched("swarm-plugin", parse_managed(plugin))
 
 

@@ -55,7 +55,6 @@ COMPUTED_NAMES: Final = (
 )
 _GIVEN: Final = "# Given: "
 
-#: Units without this line are older than the stored configuration, so do not change it.
 UNIT_HEADER: Final = "# Written by `weave install-service`. To change options, run `weave relaunch`."
 _HEAD: Final = f"{UNIT_HEADER}\n[Unit]"
 #: Every release has written the first. The others identify a unit that has no comments.

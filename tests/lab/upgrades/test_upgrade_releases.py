@@ -132,7 +132,7 @@ def test_doctors_fix_restores_a_flag_that_an_earlier_router_leaves_wrong(spare_h
     [(commit, commit in ("6a8932c", "ec73f0df")) for commit in RELEASES[: RELEASES.index("05063b79")]],
 )
 def test_hosts_of_earlier_releases_keep_their_options_and_data(spare_host, commit, is_stopped):
-    """The configuration is that of the same launch by this version, although an outdated one is stored."""
+    """The configuration is that of the same launch by this version."""
     host = spare_host
     host.run("openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=lab -keyout /etc/k.pem -out /etc/c.pem")
     variables = "WEAVE_MTU=1300 WEAVE_DOCKER_ARGS='-m 512m -e TOKEN=a -l team=ops -v /etc/hostname:/name:ro'"
@@ -143,7 +143,7 @@ def test_hosts_of_earlier_releases_keep_their_options_and_data(spare_host, commi
     )
     run(host, f"{variables} weave {launch}")
     expected = read_effective(host)
-    run(host, "weave reset && weave launch-router && docker rm -f weave && docker volume rm weavedb")
+    run(host, "weave reset")
     install_release(host, commit)
     run(host, f"{variables} {OTHER} {launch}")
     kept, name = start(host, "kept", "--net=foo"), report(host)["Router"]["Name"]
