@@ -92,10 +92,6 @@ class Json:
     def integer(self, allowed: range | None = None) -> int:
         if isinstance(self.raw, bool):
             raise self._wrong_type()
-        return self.integer_or_boolean(allowed)
-
-    def integer_or_boolean(self, allowed: range | None = None) -> int:
-        """For fields in which a release has accepted `true` and `false`. New fields use `integer`."""
         number = self._require(int)
         if allowed is not None and number not in allowed:
             raise JsonError(f"{self.key} is out of range")

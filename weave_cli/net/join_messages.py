@@ -91,8 +91,8 @@ def open_request(sealed: bytes, inviter: HostKey) -> JoinRequest | None:
             secret=message["secret"].text(),
             key=message["key"].text(pattern=_KEY),
             nickname=message["nickname"].text(),
-            clock=message["clock"].integer_or_boolean(range(1 << 40)),
-            expires=message["expires"].integer_or_boolean(),
+            clock=message["clock"].integer(range(1 << 40)),
+            expires=message["expires"].integer(),
             redeem=message["redeem"].boolean(),
         )
     except ValueError:

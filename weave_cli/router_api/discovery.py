@@ -103,7 +103,7 @@ def parse_details(data: object) -> ContainerDetails:
         row = Json(data)
         details = ContainerDetails(
             image=row["Image"].text(),
-            created=int(row["Created"].integer_or_boolean(range(1 << 36))),
+            created=row["Created"].integer(range(1 << 36)),
             ports=row["Ports"].texts(),
             labels={name: value.text() for name, value in row["Labels"].table().items()},
             network_of=row.get("NetworkOf", "").text(),

@@ -78,7 +78,7 @@ def decode_copy(data: object) -> Copy:
     row = Json(data)
     try:
         state = row["state"].text()
-        version = row["version"].integer_or_boolean()
+        version = row["version"].integer()
         details = row["details"].elements()
         running = row["running"].elements()
         has_stopped = row["hasStopped"].boolean()

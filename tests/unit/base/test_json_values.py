@@ -16,7 +16,6 @@ VALUES = (None, True, 7, 0.5, "text", ["item"], {"key": 1})
     [
         (Json.boolean, [True]),
         (Json.integer, [7]),
-        (Json.integer_or_boolean, [True, 7]),
         (Json.number, [True, 7, 0.5]),
         (Json.text, ["text"]),
         (Json.texts, [["item"]]),
@@ -65,7 +64,7 @@ def test_only_true_is_true():
     [
         (lambda value: value.integer(range(1, 1 << 64)), 1, 0, "x is out of range"),
         (lambda value: value.integer(range(1 << 64)), (1 << 64) - 1, 1 << 64, "x is out of range"),
-        (lambda value: value.integer_or_boolean(range(0, 1)), False, True, "x is out of range"),
+        (lambda value: value.integer(range(0, 1)), 0, 1, "x is out of range"),
         (lambda value: value.text(max_length=2), "ab", "abc", "x must be text of at most 2 characters"),
         (lambda value: value.text(pattern=re.compile("a+")), "aa", "aa\n", "x has the wrong format"),
         (lambda value: value.elements(max_items=1), [1], [1, 2], "x has more than 1 items"),

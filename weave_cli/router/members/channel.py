@@ -62,7 +62,7 @@ def decode_update(data: bytes) -> Update:
 
 def _read_summary(summary: Json) -> tuple[PeerName, str]:
     name, digest = summary.row(2)
-    return PeerName(name.integer_or_boolean()), digest.text()
+    return PeerName(name.integer()), digest.text()
 
 
 class MemberChannel(Gossiper):

@@ -115,7 +115,7 @@ def _decode(text: str, signer: str, body: Json) -> Record:
             return Profile(
                 text,
                 signer,
-                serial=body["serial"].integer_or_boolean(),
+                serial=body["serial"].integer(),
                 name=_read_name(body["name"]),
                 nickname=body["nickname"].text()[:MAX_NICKNAME],
                 addresses=tuple(str(ip_address(address.text())) for address in addresses),
@@ -146,7 +146,7 @@ def _decode(text: str, signer: str, body: Json) -> Record:
                 text,
                 signer,
                 covers=body["covers"].text(pattern=_KEY),
-                number=body["number"].integer_or_boolean(),
+                number=body["number"].integer(),
                 check=body["check"].text(pattern=_KEY),
                 boxes={key: box.text(pattern=_BOX) for key, box in body["boxes"].table().items()},
             )
@@ -154,11 +154,11 @@ def _decode(text: str, signer: str, body: Json) -> Record:
 
 
 def _read_time(time: Json) -> int:
-    return int(time.integer_or_boolean(_TIMES))
+    return time.integer(_TIMES)
 
 
 def _read_name(name: Json) -> PeerName:
-    return PeerName(int(name.integer_or_boolean(range(1 << 48))))
+    return PeerName(name.integer(range(1 << 48)))
 
 
 def _read_keys(keys: Json) -> frozenset[str]:

@@ -248,9 +248,9 @@ def _decode_row(row: Json, now: float) -> tuple[NameConflict, float]:
         nickname = row["nickname"].text()
         original = row["original"].text()
         copy = row["copy"].text()
-        since = None if row["since"].is_null else row["since"].integer_or_boolean(_NUMBERS)
-        copy_uid = row["copyUid"].integer_or_boolean(_NUMBERS)
-        age = row["age"].integer_or_boolean(_NUMBERS)
+        since = None if row["since"].is_null else row["since"].integer(_NUMBERS)
+        copy_uid = row["copyUid"].integer(_NUMBERS)
+        age = row["age"].integer(_NUMBERS)
         conflict = NameConflict(
             name=parse_peer_name(name),
             nickname=escape_line(nickname),

@@ -87,7 +87,7 @@ def _decode_failure(row: Json) -> Failure:
     return Failure(
         row["message"].text()[:_MAX_MESSAGE_LENGTH],
         FailureCode(row["code"].text()),
-        skew_s=None if skew.is_null else skew.integer_or_boolean(_NUMBERS),
+        skew_s=None if skew.is_null else skew.integer(_NUMBERS),
         sides=None if meshes.is_null else _decode_sides(meshes),
     )
 
@@ -99,7 +99,7 @@ def _decode_sides(meshes: Json) -> MeshSides:
 
 def _decode_side(side: Json) -> MeshSide:
     addresses, obstacle = side.row(2)
-    return MeshSide(addresses.integer_or_boolean(_NUMBERS), MergeObstacle(obstacle.text()))
+    return MeshSide(addresses.integer(_NUMBERS), MergeObstacle(obstacle.text()))
 
 
 def explain_address_conflict(us: PeerName, now: float) -> bytes:

@@ -175,7 +175,7 @@ def _decode_rows(data: bytes) -> list[tuple[PeerName, int, str]]:
 def _decode_row(name: str, row: Json) -> tuple[PeerName, int, str]:
     try:
         version, text = row.row(2)
-        return parse_peer_name(name), version.integer_or_boolean(range(MAX_VERSION + 1)), text.text()
+        return parse_peer_name(name), version.integer(range(MAX_VERSION + 1)), text.text()
     except JsonError as error:
         raise ValueError(f"{row!r:.80}") from error
 
@@ -183,7 +183,7 @@ def _decode_row(name: str, row: Json) -> tuple[PeerName, int, str]:
 def _decode_report(version: int, text: str) -> HostReport:
     row = Json.parse(text)
     try:
-        if (uid := row["uid"].integer_or_boolean()) <= 0:
+        if (uid := row["uid"].integer()) <= 0:
             raise JsonError("uid is out of range")
         problems = row["problems"].table()
         exposures = row["exposures"].table()

@@ -109,8 +109,8 @@ class NetworkStatus:
         report = self._reports.current().get(peer)
         with suppress(JsonError, UsageError):
             response = Json(content)
-            count = response["count"].integer_or_boolean()
-            free = response["free"].integer_or_boolean()
+            count = response["count"].integer()
+            free = response["free"].integer()
             copy = decode_copy(response["copy"].raw)
             row = self._describe(peer, copy)
             if copy.state is not CopyState.NO_PLUGIN:

@@ -66,7 +66,7 @@ def decode_message(data: bytes) -> InquiryRequest | InquiryResponse:
         message = Json.parse(data, read_float=_read_number)
         if request := message.read_or(_read_request, None):
             return replace(request, about=message.get("about", []).texts())
-        number = message["answer"].integer_or_boolean(_NUMBERS)
+        number = message["answer"].integer(_NUMBERS)
         return InquiryResponse(number=number, content=message["content"].fields())
     except JsonSyntaxError:
         raise RemoteProtocolError("inquiry is not valid JSON") from None
@@ -75,7 +75,7 @@ def decode_message(data: bytes) -> InquiryRequest | InquiryResponse:
 
 
 def _read_request(message: Json) -> InquiryRequest:
-    return InquiryRequest(number=message["ask"].integer_or_boolean(_NUMBERS), want=message["want"].text())
+    return InquiryRequest(number=message["ask"].integer(_NUMBERS), want=message["want"].text())
 
 
 def _read_number(text: str) -> float:

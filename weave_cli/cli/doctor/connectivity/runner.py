@@ -262,7 +262,7 @@ def _read_counters(api: RouterClient, own: str) -> dict[str, dict[str, int]]:
             counters[escape_line(str(response["nickname"] or response["name"]))] = {
                 kind: number
                 for kind, count in counts.items()
-                if (number := count.read_or(Json.integer_or_boolean, None)) is not None
+                if (number := count.read_or(Json.integer, None)) is not None
             }
     return counters
 
