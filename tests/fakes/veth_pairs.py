@@ -31,9 +31,6 @@ class FakeVethPairs(VethPairs):
         self.created[endpoint_id] = mac or self.MAC
         return self.created[endpoint_id]
 
-    async def ensure_guest(self, endpoint_id: str) -> None:
-        pass
-
     def exists(self, endpoint_id: str) -> bool:
         return self.is_present(host_link(endpoint_id))
 

@@ -132,33 +132,12 @@ def test_guest_end_is_recognized_under_a_custom_name(host: Host, tmp_path: Path)
     assert [interface.name for interface in interfaces if interface.is_guest] == ["lan0"]
 
 
-def test_returned_guest_end_is_reused(host: Host, tmp_path: Path) -> None:
-    """Docker moves the device, renames it to ethwe0, and moves it back under its old name."""
-    container = host.underlay.namespace("c")
-
-    async def scenario(links: VethPairs, _journal: Journal) -> None:
-        mac = await links.create(ENDPOINT, None)
-        await links.ensure_guest(ENDPOINT)
-        host.run(f"ip link set vethwg012345678 netns {container}")
-        host.underlay.run_in(container, "ip link set vethwg012345678 name ethwe0")
-        host.underlay.run_in(container, "ip link set ethwe0 name vethwg012345678")
-        host.underlay.run_in(container, f"ip link set vethwg012345678 netns {host.namespace}")
-        await links.ensure_guest(ENDPOINT)
-        assert mac in host.run("ip link show vethwg012345678")
-
-    on_host(host, tmp_path, scenario)
-
-
-def test_pair_left_in_a_container_by_an_old_build_is_recreated(host: Host, tmp_path: Path) -> None:
+def test_pair_that_is_left_in_a_container_is_deleted(host: Host, tmp_path: Path) -> None:
     container = host.underlay.namespace("c")
 
     async def scenario(links: VethPairs, journal: Journal) -> None:
         journal.save_endpoint(ENDPOINT, "n1", "10.32.0.1/12")
         await links.create(ENDPOINT, None)
-        for _ in range(2):
-            host.run(f"ip link set vethwg012345678 netns {container} name ethwe0")
-            await links.ensure_guest(ENDPOINT)
-            assert "ethwe0" not in host.underlay.run_in(container, "ip -br link")
         host.run(f"ip link set vethwg012345678 netns {container} name ethwe0")
         journal.mark_endpoint_gone(ENDPOINT)
         links.delete_later(ENDPOINT)
@@ -225,7 +204,7 @@ def test_isolated_network_uses_its_own_bridge(host: Host, tmp_path: Path) -> Non
     on_host(host, tmp_path, scenario, isolated_networks=isolated_networks)
 
 
-def test_a_spoke_gets_a_new_pair_only_with_its_filters(
+def test_a_spoke_gets_a_pair_only_with_its_filters(
     underlay: Underlay, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     host = underlay.host()
@@ -242,9 +221,9 @@ def test_a_spoke_gets_a_new_pair_only_with_its_filters(
         with monkeypatch.context() as patch:
             patch.setattr("weave_cli.plugin.veth_pairs.attach_role_filters", attach_after_conflict)
             with pytest.raises(HostError, match="isolate the container"):
-                await links.ensure_guest(ENDPOINT)
+                await links.create(ENDPOINT, mac, parse_address("10.49.0.1"))
         assert "vethwg012345678" not in devices(host)
-        await links.ensure_guest(ENDPOINT)
+        await links.create(ENDPOINT, mac, parse_address("10.49.0.1"))
         assert mac in host.run("ip link show vethwg012345678")
         assert str(parse_address("10.49.0.1")) in host.run("tc filter show dev vethwl012345678 ingress")
         assert "pref 30564" in host.run("tc filter show dev vethwl012345678 egress")

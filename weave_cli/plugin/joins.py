@@ -69,13 +69,12 @@ class Joins:
         self.forget(request.endpoint_id)
         config = self.journal.find_network(request.network_id)
         endpoint = self.journal.read_endpoint(request.endpoint_id)
-        # These two steps matter only if Docker joins an endpoint again that an early release has created.
+        # Docker may join an endpoint again whose record is from 0.5.0 or earlier, and has no MAC address.
         if config and config.isolates_containers and not endpoint.mac:  # the MAC address encodes the role
             raise WeaveError(
                 "cannot isolate the container: the plugin has no record of its role",
                 hint="Restart the container.",
             )
-        await self.links.ensure_guest(request.endpoint_id)
         route = await self._assign_route(request, config)
         reply = protocol.join_reply(request.endpoint_id, multicast_route=route)
         name = endpoint.interface

@@ -36,7 +36,7 @@ from weave_cli.host.devices.veth import (
     mark_guest,
 )
 from weave_cli.host.netlink.links import remove_link
-from weave_cli.net.addresses import format_address, is_address6, parse_any_address
+from weave_cli.net.addresses import format_address, is_address6
 from weave_cli.net.ipv6 import check_ipv6_mtu
 from weave_cli.net.networks import AUTOMATIC, derive_isolated_network
 from weave_cli.plugin.journal import Journal
@@ -110,21 +110,6 @@ class VethPairs:
                 raise BridgeNotFoundError(
                     f"{error.message}. The router creates the bridge of this network."
                 ) from error
-
-    async def ensure_guest(self, endpoint_id: str) -> None:
-        """Ensure that the guest end is on the host for Docker to take, with a new pair if necessary.
-
-        Builds before 0.1.0 prevented Docker from moving the guest end back, so it is gone after a restart
-        of a container that they connected.
-        """
-        if not is_link_present(guest_link(endpoint_id)):
-            log.info("endpoint %s has lost its veth pair: creating it again", endpoint_id)
-            endpoint = self._journal.read_endpoint(endpoint_id)
-            addresses = filter(None, (endpoint.cidr.partition("/")[0], endpoint.address6))
-            if endpoint.mac:
-                await self.create(endpoint_id, endpoint.mac, *map(parse_any_address, addresses))
-            else:  # Docker will replace the random MAC address, so it must not be announced
-                await self.create(endpoint_id, None)
 
     def exists(self, endpoint_id: str) -> bool:
         return is_link_present(host_link(endpoint_id))

@@ -131,7 +131,7 @@ def diagnose(host):
 
 def fail_in_join(host, monkeypatch, name):
     with monkeypatch.context() as patch, pytest.raises(RefusedError, match=r"\.Join: "):
-        patch.setattr("weave_cli.plugin.veth_pairs.VethPairs.ensure_guest", refuse(HostError("refused")))
+        patch.setattr("weave_cli.plugin.joins.Joins._assign_route", refuse(HostError("refused")))
         host.docker.start(name)
     host.engine.failed_joins.clear()
 
