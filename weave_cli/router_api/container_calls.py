@@ -80,5 +80,5 @@ def _read_discovery(response: Response) -> list[DiscoveryStatus] | None:
     if response.status == 404:
         return None
     # 0.10.3 does not send these keys.
-    defaults: dict[str, list[str]] = {"withheldLabels": [], "olderHosts": []}
+    defaults: dict[str, list[str]] = {"withheldLabels": [], "usedLabels": [], "olderHosts": []}
     return [defaults | row for row in responses.read_json(response)]

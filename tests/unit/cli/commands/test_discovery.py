@@ -12,7 +12,10 @@ from weave_cli.base.settings import read_settings
 from weave_cli.cli import root
 from weave_cli.cli.commands import discovery_actions
 from weave_cli.cli.doctor.checks.discovery import check_mounts
+from weave_cli.cli.doctor.checks.withheld_labels import check_withheld_labels
+from weave_cli.router_api.container_calls import list_discovery
 from weave_cli.router_api.discovery import DEFAULT_PREFIXES
+from weave_cli.router_api.responses import Response
 
 
 @pytest.fixture
@@ -83,6 +86,12 @@ def test_the_list_needs_no_access_to_docker(served, capsys):
     assert root.run(["discovery", "ls"]) == 0
     out, err = capsys.readouterr()
     assert served["directory"] in out and not err
+
+
+def test_status_and_doctor_read_the_list_of_the_last_release(served):
+    assert "usedLabels" not in served
+    networks = list_discovery().read(Response(200, json.dumps([served])))
+    assert networks and not list(check_withheld_labels(FakeEngine().client, networks))
 
 
 def test_doctor_advises_real_names_as_the_guides_do():
