@@ -129,6 +129,10 @@ def test_configuration_newer_than_docker_is_an_error(tmp_path: Path) -> None:
     assert "--tlsverify" in str(caught.value.hint)
 
 
+def test_a_program_with_a_similar_name_is_not_trusted() -> None:
+    assert derive_config(replace(_server(), arguments=("/usr/bin/dockerd-proxy",))) is None
+
+
 def test_another_process_is_not_mistaken_for_dockerd(tmp_path: Path) -> None:
     path = str(tmp_path / "docker.sock")
     settings = read_settings({"DOCKER_HOST": f"unix://{path}"})

@@ -14,7 +14,7 @@ from weave_cli.base.docker_service import PACKAGE
 from weave_cli.base.go_booleans import FALSE_VALUES
 from weave_cli.base.json_values import Json
 
-_PROGRAM: Final = "dockerd"
+PROGRAM: Final = "dockerd"
 
 _SWITCHES: Final = ("iptables", "tls", "tlsverify")
 _PATHS: Final = ("config-file", "tlscacert", "tlscert", "tlskey")
@@ -37,7 +37,7 @@ class CommandLine(NamedTuple):
 
 def parse_command_line(arguments: Sequence[str], directory: str) -> CommandLine | None:
     """Parse that of a process with this working directory; None if the process is not dockerd."""
-    if os.path.basename(arguments[0]) != _PROGRAM:
+    if not os.path.basename(arguments[0]).startswith(PROGRAM):  # also a name such as dockerd-29
         return None
     parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False, argument_default=argparse.SUPPRESS)
     for key in _SWITCHES:

@@ -15,7 +15,7 @@ from weave_cli.base.docker_service import RESTART_COST
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host, read_small_file
 from weave_cli.base.settings import Settings
-from weave_cli.host.system.dockerd import parse_command_line, parse_config
+from weave_cli.host.system.dockerd import PROGRAM, parse_command_line, parse_config
 from weave_cli.host.system.unix_sockets import Server, find_server
 
 #: Option of dockerd -> the file's name in its certificate directory.
@@ -58,7 +58,8 @@ def read_dockerd_config(settings: Settings) -> DockerdConfig:
 def derive_config(server: Server) -> DockerdConfig | None:
     """Interpret options as dockerd does; None for another program. Raises HostError if it is uncertain."""
     dockerd = parse_command_line(server.arguments, server.directory)
-    if dockerd is None:
+    # A program with a similar name may be a relay, whose options say nothing about Docker's ports.
+    if dockerd is None or os.path.basename(server.arguments[0]) != PROGRAM:
         return None
     arguments = dockerd.flags
     configured = _read_configuration(dockerd.config_file, server)

@@ -27,6 +27,7 @@ class DockerHost:
     capsys: pytest.CaptureFixture[str]
     arguments: tuple[str, ...] | None = ()
     """Those of dockerd; None if it is not running."""
+    program: str = "/usr/bin/dockerd"
     started_s: float = 0.0
     weave_dns: tuple[str, int] = ("172.17.0.1", 53)
 
@@ -49,7 +50,7 @@ class DockerHost:
     def find_dockerd(self, _socket: str) -> Server | None:
         if self.arguments is None:
             return None
-        arguments, age_s = ("/usr/bin/dockerd", *self.arguments), files.read_uptime() - self.started_s
+        arguments, age_s = (self.program, *self.arguments), files.read_uptime() - self.started_s
         return Server(pid=7, arguments=arguments, environment={}, directory="/", age_s=age_s)
 
     def run(self, *arguments: str) -> dict[str, Any]:

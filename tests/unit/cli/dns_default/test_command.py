@@ -104,6 +104,12 @@ def test_link_and_mode_of_the_configured_file_are_kept(host: DockerHost) -> None
     assert target.read_text() == "{}\n" and not host.config.exists()
 
 
+def test_dockerd_may_have_a_suffix_in_its_name(host: DockerHost) -> None:
+    host.program = "/opt/docker/dockerd-29"
+    host.arguments = ("--config-file=/etc/own.json",)
+    assert host.run("enable")["data"]["file"] == "/etc/own.json"
+
+
 def test_failed_write_leaves_nothing_behind(host: DockerHost, monkeypatch: pytest.MonkeyPatch) -> None:
     def replace(source: str, target: Path) -> None:
         if target == host.config:
