@@ -100,6 +100,21 @@ def test_search_domains_follow_the_command_line_of_dockerd(command, last, resolv
     assert text.split()[1:] == ["--dns-search=weave.local.", f"--dns-search={last}"]
 
 
+def test_the_plugin_finds_dockerd_for_remote_users(tmp_path, monkeypatch):
+    """Its container has the host's /etc and /run in one directory, and /proc elsewhere."""
+    monkeypatch.setattr("weave_cli.host.system.host_resolver.HOST_FILES", tmp_path / "host")
+    monkeypatch.setattr("weave_cli.host.system.host_resolver.HOST_PROC_MOUNT", f"{tmp_path}/proc")
+    for path, text in {
+        "host/etc/other.json": '{"dns-search": ["other"]}',
+        "host/run/docker.pid": "17",
+        "proc/17/cmdline": "dockerd\0--config-file=/etc/other.json\0",
+    }.items():
+        (tmp_path / path).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / path).write_text(text)
+    text = make_dns_arguments([], _settings("127.0.0.1:9"), FakeReporter())
+    assert text.split()[1:] == ["--dns-search=weave.local.", "--dns-search=other"]
+
+
 def test_too_long_hostname_is_left_out_with_a_notice() -> None:
     reporter = FakeReporter()
     with serving({"GET /domain": (200, "weave.local.")}) as api:

@@ -13,6 +13,7 @@ from typing import Final
 
 from weave_cli.base.host_files import HOST_FILES, follow_links, read_small_file
 from weave_cli.base.json_values import Json
+from weave_cli.base.names import HOST_PROC_MOUNT
 from weave_cli.base.settings import host_root
 from weave_cli.host.system.dockerd import CommandLine, parse_command_line, parse_config
 
@@ -77,8 +78,13 @@ def _read_lines(path: str) -> Iterator[tuple[str, list[str]]]:
 
 def _read(path: str) -> bytes:
     """Return the content of a host file; empty if it cannot be read."""
-    # The plugin's container, which runs commands for remote users, has /etc and /run as mounts.
-    root = str(HOST_FILES) if (HOST_FILES / "run").is_dir() else host_root() or "/"
+    # The plugin's container, which runs commands for remote users, has /etc, /run and /proc as mounts.
+    if not (HOST_FILES / "run").is_dir():
+        root = host_root() or "/"
+    elif path.startswith("/proc/"):
+        root, path = HOST_PROC_MOUNT, path.removeprefix("/proc")
+    else:
+        root = str(HOST_FILES)
     try:
         return read_small_file(Path(root, follow_links(path, root).lstrip("/")))
     except OSError:
