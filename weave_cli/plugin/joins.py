@@ -22,7 +22,6 @@ from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.lan_members import LanMembers
 from weave_cli.plugin.multicast_routes import MulticastRoute, choose_route
 from weave_cli.plugin.protocol import JoinRequest, Reply
-from weave_cli.plugin.veth_pairs import VethPairs
 
 log = logging.getLogger(__name__)
 
@@ -36,7 +35,6 @@ class Joins:
     """Prepares the container of an endpoint: its multicast route, interface name and /etc/hosts."""
 
     journal: Journal
-    links: VethPairs
     lan_members: LanMembers
     hosts_files: HostsFiles
     wants_multicast_route: bool

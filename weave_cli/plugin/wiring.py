@@ -143,7 +143,7 @@ class Plugin:
             journal, self._ipam, self._cleaner, self._shared, RemoteConflicts(router), options.only_networks
         )
         hosts_files = HostsFiles(options.containers_directory)
-        self._joins = Joins(journal, links, self._lan_members, hosts_files, options.wants_multicast_route)
+        self._joins = Joins(journal, self._lan_members, hosts_files, options.wants_multicast_route)
         self._monitor.add_listener(self._resync)
         self._monitor.add_listener(self._unused_devices.retry_failed)
 

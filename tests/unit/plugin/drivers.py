@@ -151,7 +151,6 @@ async def running_drivers(
                 gateway=Mock(GatewayKeeper, prepare=prepare_gateway),
                 joins=Joins(
                     journal,
-                    links,
                     Mock(LanMembers, may_include=lambda *_: asyncio.sleep(0, False)),
                     HostsFiles(""),
                     wants_multicast_route=True,
