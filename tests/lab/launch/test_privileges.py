@@ -32,7 +32,8 @@ def test_the_router_sees_only_its_own_sockets_and_database(launched_host):
     search = f"find {root}/ -path {root}/proc -prune -o -path {root}/sys -prune -o"
     assert set(host.run(f"{search} -type s -printf '%f\\n'").split()) == {"router.sock"}
     host.run(f"test -f {STATE}/plugin/plugin.db")
-    assert host.run(f"{search} -name '*.db' -printf '%f\\n'") == "weave.db"
+    # The database, and its backup.
+    assert set(host.run(f"{search} -name '*.db' -printf '%f\\n'").split()) == {"weave.db"}
 
 
 @pytest.mark.guarantees("it runs as user 65528, which no other program has, without capabilities")
