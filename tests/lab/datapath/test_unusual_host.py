@@ -48,7 +48,8 @@ def test_weave_works_or_says_why_not(spare_pair):
     output = host.run("umask 077; weave launch $HOST2 2>&1", timeout=300)
     assert host.run("stat -c %a /etc/docker/plugins /etc/tmpfiles.d/weave.conf").split() == ["755", "644"]
     assert _CUT_OFF in output
-    (problem,) = list_problems(host, "firewall")
+    # The peer's heartbeats are cut off too, so the connection fails some seconds after the launch.
+    (problem,) = (seen for seen in list_problems(host, "firewall") if not seen.startswith("connections."))
     assert _CUT_OFF in problem
 
     options = "-d macvlan -o parent=br0"
