@@ -23,7 +23,7 @@ from hypothesis import HealthCheck, settings
 
 from tests.isolation import isolate_run
 from tests.lab import needs
-from tests.lab.engines import DEFAULT, INSTALLED, VERSIONS
+from tests.lab.harness.engines import DEFAULT, INSTALLED, VERSIONS
 from tests.short_run import THINNING, shorten, take_quarter
 from tests.sweeper import sweeping
 

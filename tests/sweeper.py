@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.kernel.namespaces import process_prefix
-from tests.lab import slots
+from tests.kernel.harness.namespaces import process_prefix
+from tests.lab.harness import slots
 
 
 @contextmanager

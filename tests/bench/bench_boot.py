@@ -21,11 +21,12 @@ from typing import Final
 
 from tests.bench.docker_hosts import REPOSITORY
 from tests.bench.measure import BenchError, Row, run_benchmark
-from tests.lab import engines, needs
-from tests.lab.box import BoxError
-from tests.lab.hosts import EngineStartError, Lab, LabHost
-from tests.lab.shell import CommandError
-from tests.lab.systemd import boot_with_systemd
+from tests.lab import needs
+from tests.lab.harness import engines
+from tests.lab.harness.box import BoxError
+from tests.lab.harness.hosts import EngineStartError, Lab, LabHost
+from tests.lab.harness.shell import CommandError
+from tests.lab.harness.systemd import boot_with_systemd
 from weave_cli.base.names import image_name
 
 _COUNT: Final = 2

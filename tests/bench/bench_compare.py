@@ -33,8 +33,8 @@ from tests.bench.measure import BenchError, Row, alternate, paired_ratio, run_be
 from tests.bench.path_cost import Connection, Samples, measure_costs
 from tests.bench.routed_wireguard import route_docker_bridges, route_namespaces
 from tests.bench.shortcut_share import FrameCounter, find_port
-from tests.lab import engines
-from tests.lab.hosts import LabHost
+from tests.lab.harness import engines
+from tests.lab.harness.hosts import LabHost
 from weave_cli.router.datapath.shortcut.flows import LIFETIME_S
 
 _OVERLAY, _MANUAL, _BRIDGE = "Docker's overlay", "manual VXLAN, no Docker", "Docker bridge, one host"

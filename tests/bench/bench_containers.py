@@ -26,10 +26,11 @@ from typing import Final
 from tests.bench.docker_hosts import time_on
 from tests.bench.growth import Figures, render_growth
 from tests.bench.measure import BenchError, prepare_process
-from tests.lab import engines, needs
-from tests.lab.box import BoxError
-from tests.lab.hosts import EngineStartError, Lab, LabHost
-from tests.lab.shell import CommandError
+from tests.lab import needs
+from tests.lab.harness import engines
+from tests.lab.harness.box import BoxError
+from tests.lab.harness.hosts import EngineStartError, Lab, LabHost
+from tests.lab.harness.shell import CommandError
 
 _SIZES: Final = (10, 100)
 _STALLED_S: Final = 45.0

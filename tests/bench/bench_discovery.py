@@ -16,7 +16,7 @@ from aiohttp import web
 from aiohttp.typedefs import Handler
 
 from tests.fakes.records import make_record
-from tests.lab import conda_forge
+from tests.lab.harness import conda_forge
 from tests.lab.needs import CACHE
 from weave_cli.router.discovery.catalog import Container
 from weave_cli.router.http.discovery_api import DiscoveryApi

@@ -13,9 +13,9 @@ from typing import Final
 from tests.bench.docker_hosts import Hosts, launch, on_new_hosts
 from tests.bench.measure import Row, paired_ratio, run_benchmark
 from tests.bench.path_cost import Connection, measure_costs
-from tests.lab.checks import until, wait_for_ping
-from tests.lab.isolation_probes import Namespace
-from tests.lab.operations import address, networks, start
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.isolation_probes import Namespace
+from tests.lab.helpers.operations import address, networks, start
 
 #: Long enough for flows between containers to take the shortcut.
 _WARM_UP_S: Final = 10.0

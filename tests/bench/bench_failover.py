@@ -32,8 +32,8 @@ from typing import Final, NamedTuple
 from tests.bench.bench_mesh import cpu_seconds
 from tests.bench.measure import BenchError, Row, run_benchmark, spread
 from tests.bench.routers import Node, nodes
-from tests.kernel import large_mesh_router
-from tests.kernel.namespaces import call_in, udp_socket
+from tests.kernel.harness import large_mesh_router
+from tests.kernel.harness.namespaces import call_in, udp_socket
 from tests.releases import read_git
 from weave_cli.host.devices.veth import create_endpoint_veth
 from weave_cli.router_api import endpoints

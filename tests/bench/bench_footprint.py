@@ -27,7 +27,7 @@ from typing import Final
 
 from tests.bench.docker_hosts import Hosts, Watch, on_new_hosts, time_on
 from tests.bench.measure import BenchError, Row, alternate, paired_ratio, run_benchmark, spread
-from tests.lab.hosts import LabHost
+from tests.lab.harness.hosts import LabHost
 from tests.releases import read_git
 
 _RUNS: Final = 3

@@ -18,11 +18,12 @@ from typing import Final
 import dns.message
 
 from tests.bench.measure import BenchError, Row, run_benchmark, spread
-from tests.lab import engines, needs
-from tests.lab.checks import until
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.isolation_probes import Namespace
-from tests.lab.operations import launch_joined, networks, start, wait_for_connections
+from tests.lab import needs
+from tests.lab.harness import engines
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.isolation_probes import Namespace
+from tests.lab.helpers.operations import launch_joined, networks, start, wait_for_connections
 
 _QUERY: Final = dns.message.make_query("api.shop.weave.local.", "A").to_wire()
 _REPLICA: Final = (

@@ -17,12 +17,12 @@ from tests.bench.docker_hosts import Hosts, launch, on_new_hosts
 from tests.bench.measure import Row, paired_ratio, run_benchmark
 from tests.bench.path_cost import Connection, measure_costs
 from tests.bench.shortcut_share import find_port
-from tests.lab.checks import until
-from tests.lab.hosts import LabHost
-from tests.lab.isolation_probes import Namespace
-from tests.lab.operations import networks, start
-from tests.lab.other_builds import DIRECTORY, install_release
-from tests.lab.queries import find_pid
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.isolation_probes import Namespace
+from tests.lab.helpers.operations import networks, start
+from tests.lab.helpers.other_builds import DIRECTORY, install_release
+from tests.lab.helpers.queries import find_pid
 
 _NETWORKS: Final = {"hubs": "--isolate-containers", "ordinary": "", "previous": ""}
 _PREVIOUS_RELEASE: Final = "cd061dc1"

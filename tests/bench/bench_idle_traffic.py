@@ -17,7 +17,7 @@ from pathlib import Path
 
 from tests.bench.measure import Row, run_benchmark
 from tests.bench.routers import Node, nodes
-from tests.kernel.namespaces import call_in
+from tests.kernel.harness.namespaces import call_in
 
 _ETH_P_ALL = 3
 _ETH_P_IP = 0x0800

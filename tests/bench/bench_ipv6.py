@@ -15,9 +15,10 @@ from typing import Final
 from tests.bench.container_paths import alternate_pings, path_in
 from tests.bench.docker_hosts import Hosts, time_on
 from tests.bench.measure import BenchError, Row, alternate, paired_ratio, run_stream_benchmark, spread
-from tests.lab import engines, needs
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.shell import CommandError
+from tests.lab import needs
+from tests.lab.harness import engines
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.harness.shell import CommandError
 
 _RUNS: Final = 11
 _QUERIES: Final = """

@@ -16,7 +16,7 @@ from typing import Final
 
 from tests.bench.docker_hosts import Hosts, Watch, on_new_hosts, time_on
 from tests.bench.measure import Row, alternate, run_benchmark, spread
-from tests.lab.hosts import LabHost
+from tests.lab.harness.hosts import LabHost
 
 _RUNS: Final = 5
 _LAUNCH_TARGET_S: Final = 3.0

@@ -17,10 +17,10 @@ from typing import Final
 
 from tests.bench.docker_hosts import Hosts, on_new_hosts, time_on
 from tests.bench.measure import Row, paired_difference, paired_ratio, run_benchmark, spread
-from tests.lab.checks import until
-from tests.lab.hosts import LabHost
-from tests.lab.locks import locked
-from tests.lab.operations import report
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.locks import locked
+from tests.lab.helpers.operations import report
 
 _COUNTS: Final = (1, 20)
 _NAME_LIMIT_MS: Final = 2000

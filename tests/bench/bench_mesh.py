@@ -31,7 +31,7 @@ from tests.bench.growth import Figures, render_growth
 from tests.bench.measure import BenchError, prepare_process, process_cpu_s
 from tests.bench.routers import GoNode, Node, nodes
 from tests.interop.go_version import WEAVER
-from tests.kernel.namespaces import udp_socket
+from tests.kernel.harness.namespaces import udp_socket
 from weave_cli.net.addresses import parse_address
 from weave_cli.router_api import endpoints, network_calls
 from weave_cli.router_api.shared_networks import NetworkRequest

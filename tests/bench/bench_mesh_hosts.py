@@ -21,15 +21,15 @@ from dataclasses import dataclass
 from typing import Final
 
 from tests.bench.growth import Figures, render_growth
-from weave_cli.router.mesh.dial_pace import DialPace
-from weave_cli.router.mesh.dial_schedule import DEFERRAL_S
+from weave_cli.router.mesh.dialling.pace import DialPace
+from weave_cli.router.mesh.dialling.schedule import DEFERRAL_S
 
 #: By mesh size, the CPU time of both ends for each connection, including gossip and heartbeats meanwhile.
 _MEASURED_S: Final = {20: 0.060, 50: 0.057, 100: 0.126}
 #: The part of that which each end spends before the introduction is complete: all of it in a small mesh.
 _INTRODUCTION_S: Final = _MEASURED_S[20] / 2
 _ROUND_TRIP_S: Final = 0.001
-#: As in weave_cli/router/mesh/connection_maker.py and dial_schedule.py.
+#: As in weave_cli/router/mesh/dialling/connection_maker.py and schedule.py.
 _EVALUATION_GAP_S, _DEFERRAL_DOUBLES_AT = 0.1, 20
 _SEEDS: Final = 3
 

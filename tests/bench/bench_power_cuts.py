@@ -18,10 +18,10 @@ from tests.bench.bench_containers import list_addresses, time_restart
 from tests.bench.growth import Figures, render_growth
 from tests.bench.measure import prepare_process
 from tests.bench.start_cost import PROGRAMS
-from tests.lab import engines
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.other_builds import DIRECTORY, install_release
-from tests.lab.systemd import boot_with_systemd
+from tests.lab.harness import engines
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.harness.systemd import boot_with_systemd
+from tests.lab.helpers.other_builds import DIRECTORY, install_release
 
 _DEADLINE_S: Final = 1800.0
 _PROJECTS: Final = 6

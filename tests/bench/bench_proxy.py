@@ -14,7 +14,7 @@ from typing import Final
 
 from tests.bench.docker_hosts import REPOSITORY, Hosts, on_new_hosts, time_on
 from tests.bench.measure import Row, alternate, paired_ratio, run_benchmark, spread
-from tests.lab.hosts import LabHost
+from tests.lab.harness.hosts import LabHost
 
 _ROUNDS: Final = 7
 _LOADS: Final = 5

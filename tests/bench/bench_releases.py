@@ -13,7 +13,7 @@ from typing import Final
 
 from tests.bench.docker_hosts import REPOSITORY, Hosts, on_new_hosts, time_on
 from tests.bench.measure import Row, alternate, paired_ratio, run_benchmark, spread
-from tests.lab.other_builds import DIRECTORY, OTHER, install_release
+from tests.lab.helpers.other_builds import DIRECTORY, OTHER, install_release
 from tests.releases import RELEASES
 
 _RUNS: Final = 30

@@ -32,8 +32,8 @@ from tests.bench.measure import (
     run_benchmark,
     spread,
 )
-from tests.lab import engines
-from tests.lab.hosts import LabHost
+from tests.lab.harness import engines
+from tests.lab.harness.hosts import LabHost
 
 _PAIRS: Final = 10
 _LIFECYCLES: Final = 20

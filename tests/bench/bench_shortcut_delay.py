@@ -23,8 +23,8 @@ from typing import Final
 from tests.bench.bench_mesh import cpu_seconds
 from tests.bench.measure import Row, run_benchmark, spread
 from tests.bench.routers import Node, nodes
-from tests.kernel.namespaces import Host, Underlay, call_in, udp_socket
-from tests.lab.checks import until
+from tests.kernel.harness.namespaces import Host, Underlay, call_in, udp_socket
+from tests.lab.helpers.checks import until
 from weave_cli.host.devices.veth import create_endpoint_veth
 from weave_cli.router_api import endpoints
 

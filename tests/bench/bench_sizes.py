@@ -18,9 +18,9 @@ from typing import Final
 
 from tests.bench.growth import Figures, render_growth
 from tests.bench.measure import prepare_process
-from tests.lab import engines
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.other_builds import DIRECTORY, install_release
+from tests.lab.harness import engines
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.helpers.other_builds import DIRECTORY, install_release
 
 _LIMIT_S: Final = 1800.0
 _MAX_RUNNING: Final = 100

@@ -28,8 +28,8 @@ from tests.bench.measure import BenchError, Row, alternate, paired_ratio, run_be
 from tests.interop.containers import Container, wait_until_reachable
 from tests.interop.go_version import WEAVER
 from tests.interop.peers import GoPeer, OurPeer, Peer, wait_for_link
-from tests.kernel.namespaces import Underlay
-from tests.kernel.sleeve_hosts import SleeveMesh
+from tests.kernel.harness.namespaces import Underlay
+from tests.kernel.harness.sleeve_hosts import SleeveMesh
 
 _RUNS: Final = 5
 _SECONDS: Final = 3

@@ -16,10 +16,11 @@ from itertools import pairwise
 from typing import Final
 
 from tests.bench.measure import BenchError, Row, run_benchmark
-from tests.lab import engines, needs
+from tests.lab import needs
 from tests.lab.discovery.two_routes import Response, deploy, play
-from tests.lab.home_link import HomeLink
-from tests.lab.hosts import Lab, LabHost
+from tests.lab.harness import engines
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.helpers.home_link import HomeLink
 from weave_cli.router.wire.connection import READ_TIMEOUT_S
 
 #: Lets TCP's backoff from one event end before the next.

@@ -22,10 +22,10 @@ from tests.bench.docker_hosts import REPOSITORY, install_builds
 from tests.bench.growth import Figures, render_growth
 from tests.bench.measure import prepare_process
 from tests.bench.start_cost import IDLE, PROGRAMS
-from tests.lab import engines
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.operations import at_once
-from tests.lab.other_builds import OTHER
+from tests.lab.harness import engines
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.helpers.operations import at_once
+from tests.lab.helpers.other_builds import OTHER
 
 _DEADLINE_S: Final = 1800.0
 #: The router repeats the announcements of new containers for this long.

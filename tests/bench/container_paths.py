@@ -10,7 +10,7 @@ from typing import Final
 
 from tests.bench.docker_hosts import Hosts
 from tests.bench.measure import BenchError
-from tests.lab.hosts import LabHost
+from tests.lab.harness.hosts import LabHost
 
 #: 200 pings in total, in small alternating groups.
 _PING_GROUPS: Final = 10

@@ -11,11 +11,12 @@ from pathlib import Path
 from typing import Final
 
 from tests.bench.measure import BenchError, Row
-from tests.lab import engines, needs
-from tests.lab.box import BoxError
-from tests.lab.hosts import EngineStartError, Lab, LabHost
-from tests.lab.other_builds import DIRECTORY, install_release
-from tests.lab.shell import CommandError
+from tests.lab import needs
+from tests.lab.harness import engines
+from tests.lab.harness.box import BoxError
+from tests.lab.harness.hosts import EngineStartError, Lab, LabHost
+from tests.lab.harness.shell import CommandError
+from tests.lab.helpers.other_builds import DIRECTORY, install_release
 
 Hosts = tuple[LabHost, LabHost]
 

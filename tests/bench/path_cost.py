@@ -20,7 +20,7 @@ from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from typing import Final
 
-from tests.kernel.namespaces import call_in
+from tests.kernel.harness.namespaces import call_in
 
 _BLOCK: Final = bytes(65536)
 _SO_RCVBUFFORCE: Final = 33

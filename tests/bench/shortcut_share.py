@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.lab.hosts import LabHost
+from tests.lab.harness.hosts import LabHost
 
 
 def find_port(host: LabHost, pid: str) -> tuple[str, str]:

@@ -13,8 +13,8 @@ from typing import Final
 from tests.bench.bench_sleeve import DataPath
 from tests.interop.containers import Container, wait_until_reachable
 from tests.interop.peers import OurPeer
-from tests.kernel.namespaces import Host, Underlay, call_in
-from tests.kernel.programs import eventually
+from tests.kernel.harness.namespaces import Host, Underlay, call_in
+from tests.kernel.harness.programs import eventually
 
 _PREFIX: Final = "byhand"
 _MTU: Final = 1390

@@ -30,7 +30,7 @@ from weave_cli.base.names import CONTENT_LABEL, LABEL
 from weave_cli.base.settings import is_older, read_settings
 from weave_cli.deploy.image.recipe import content_id
 from weave_cli.engine.async_client import AsyncDockerClient
-from weave_cli.engine.client import Docker
+from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.events import Event
 
 __all__ = ["FakeContainer", "FakeDocker", "FakeEngine", "FakeImage", "FakeNetwork", "FakePlugin"]

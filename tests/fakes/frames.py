@@ -8,7 +8,7 @@ import struct
 from ipaddress import ip_address
 
 from weave_cli.host.devices.frame_fields import FIREWALL_MARK
-from weave_cli.host.devices.frame_rules import DROP, PASS, Rules, Verdict, compile_rules
+from weave_cli.host.devices.frame_rules import DROP, PASS, FilterAction, Rules, compile_rules
 from weave_cli.host.netlink.links import pack_mac
 
 SYN = 0x02
@@ -25,7 +25,7 @@ Payload = tuple[int, bytes]
 UDP: Payload = (socket.IPPROTO_UDP, struct.pack(">HHHH", 4000, 53, 8, 0))
 
 
-def run_filter(rules: Rules, frame: bytes, *, mark: int = 0) -> Verdict:
+def run_filter(rules: Rules, frame: bytes, *, mark: int = 0) -> FilterAction:
     """Run the program as a socket filter, which cuts a datagram to the length that the program returns.
 
     Raises BlockingIOError if the program reads past the end of the frame. Unix sockets have no firewall mark,
@@ -42,11 +42,11 @@ def run_filter(rules: Rules, frame: bytes, *, mark: int = 0) -> Verdict:
         return {len(frame): PASS, DROP.value: DROP}[len(receiver.recv(65536, socket.MSG_DONTWAIT))]
 
 
-def check_filter(rules: Rules, frame: bytes, expected: Verdict) -> None:
-    """Check the verdict, and that cutting the frame short does not get it past the filter."""
+def check_filter(rules: Rules, frame: bytes, expected: FilterAction) -> None:
+    """Check the action, and that cutting the frame short does not get it past the filter."""
     assert run_filter(rules, frame) is expected
-    verdicts = {run_filter(rules, frame[:length]) for length in range(14, len(frame))}
-    assert verdicts <= {expected, DROP}
+    actions = {run_filter(rules, frame[:length]) for length in range(14, len(frame))}
+    assert actions <= {expected, DROP}
 
 
 def ethernet(packet: bytes, source: str = "02:00:00:00:00:01", to: str = "02:00:00:00:00:02") -> bytes:

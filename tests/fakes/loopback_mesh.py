@@ -22,7 +22,7 @@ from tests.fakes.router_disk import MemoryStore
 from tests.fakes.until import until
 from weave_cli.base.names import PeerName
 from weave_cli.router.datapath.control_messages import ControlCodec
-from weave_cli.router.mesh.dial_schedule import DirectTarget
+from weave_cli.router.mesh.dialling.schedule import DirectTarget
 from weave_cli.router.mesh.topology import topology_features
 from weave_cli.router.peers.mesh_runner import MeshRunner
 from weave_cli.router.peers.name_guard import NameGuard

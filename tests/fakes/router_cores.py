@@ -27,8 +27,8 @@ from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.ipam.election import Election, NodeId
 from weave_cli.router.ipam.founding import CHANNEL as FOUNDING
 from weave_cli.router.ipam.founding import Founding
-from weave_cli.router.ipam.merge_messages import CHANNEL as MERGING
-from weave_cli.router.ipam.merging import Merging
+from weave_cli.router.ipam.merge.channel import Merging
+from weave_cli.router.ipam.merge.messages import CHANNEL as MERGING
 from weave_cli.router.ipam.messages import CHANNEL as ADDRESSES
 from weave_cli.router.ipam.operations import Cancelled, PendingAllocation, PendingClaim, Refused, Succeeded
 from weave_cli.router.ipam.reserves import Reserves

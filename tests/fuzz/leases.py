@@ -11,8 +11,8 @@ from tests.sim.lease_network import LeaseHost
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import parse_cidr
-from weave_cli.router.ipam.lease_messages import Ballot, Kind, Lease, Message, decode_message, encode_message
-from weave_cli.router.ipam.leases import Leases
+from weave_cli.router.ipam.leases.messages import Ballot, Kind, Lease, Message, decode_message, encode_message
+from weave_cli.router.ipam.leases.own_lease import Leases
 from weave_cli.router.ipam.ring import Entry, Ring
 
 _WHOLE = parse_cidr("10.32.0.0/24")

@@ -9,7 +9,7 @@ from tests.fakes.router_cores import RouterNetwork
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.ipam_init import IpamInit
-from weave_cli.router.ipam.merge_messages import MAX_LEVEL, Kind, Message, encode_message
+from weave_cli.router.ipam.merge.messages import MAX_LEVEL, Kind, Message, encode_message
 from weave_cli.router.ipam.ring import Ring
 
 _RANGE = "10.32.0.0/12"

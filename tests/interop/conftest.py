@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.interop.peers import KINDS, Peer
-from tests.kernel.namespaces import Underlay
+from tests.kernel.harness.namespaces import Underlay
 
 MakePeer = Callable[[str], Peer]
 

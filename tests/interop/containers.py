@@ -14,8 +14,8 @@ from collections.abc import Callable
 from typing import Final
 
 from tests.interop.peers import Peer
-from tests.kernel.namespaces import call_in
-from tests.kernel.programs import eventually
+from tests.kernel.harness.namespaces import call_in
+from tests.kernel.harness.programs import eventually
 from weave_cli.host.devices.veth import create_endpoint_veth
 
 _SIOCETHTOOL: Final = 0x8946

@@ -7,8 +7,8 @@ import dns.query
 import dns.rcode
 
 from tests.interop.peers import Peer, logs_of
-from tests.kernel.namespaces import call_in
-from tests.kernel.programs import eventually
+from tests.kernel.harness.namespaces import call_in
+from tests.kernel.harness.programs import eventually
 
 
 def resolve(peer: Peer, name: str, kind: str = "A") -> set[str]:

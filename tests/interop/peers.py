@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Any, ClassVar, Final
 
 from tests.interop.go_version import ENVIRONMENT, WEAVER, go_version
-from tests.kernel.namespaces import Host
-from tests.kernel.programs import Program, Response, eventually, open_children
+from tests.kernel.harness.namespaces import Host
+from tests.kernel.harness.programs import Program, Response, eventually, open_children
 
 RANGE: Final = "10.32.0.0/12"
 

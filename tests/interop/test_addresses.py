@@ -11,7 +11,7 @@ from tests.interop.conftest import MakePeer
 from tests.interop.go_version import go_version
 from tests.interop.parameters import PAIRS
 from tests.interop.peers import Peer, logs_of, start_pair, wait_for_mesh
-from tests.kernel.programs import eventually
+from tests.kernel.harness.programs import eventually
 
 SMALL_RANGE = "10.32.0.0/26"
 #: The first and last addresses of a subnet are never allocated.

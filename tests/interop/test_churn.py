@@ -19,7 +19,7 @@ from tests.interop.go_version import go_version
 from tests.interop.logs import find_errors
 from tests.interop.names import resolve
 from tests.interop.peers import Peer, logs_of, wait_for_mesh
-from tests.kernel.programs import eventually
+from tests.kernel.harness.programs import eventually
 
 _SECONDS: Final = float(os.environ.get("CHURN_SECONDS", "60"))
 _SEED: Final = int(os.environ.get("CHURN_SEED", "1"))

@@ -9,7 +9,7 @@ import pytest
 from tests.interop.conftest import MakePeer
 from tests.interop.parameters import PAIRS, PASSWORDS
 from tests.interop.peers import Peer, logs_of, wait_for_link, wait_for_mesh
-from tests.kernel.programs import eventually
+from tests.kernel.harness.programs import eventually
 
 
 @PAIRS

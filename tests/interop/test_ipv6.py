@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.interop.conftest import MakePeer
 from tests.interop.peers import wait_for_mesh
-from tests.kernel.programs import eventually
+from tests.kernel.harness.programs import eventually
 
 
 def test_a_go_router_stays_in_a_mesh_that_uses_ipv6(make_peer: MakePeer) -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from tests.interop.conftest import MakePeer
 from tests.interop.peers import start_pair, wait_for_mesh
-from tests.kernel.programs import eventually
+from tests.kernel.harness.programs import eventually
 
 
 @pytest.mark.parametrize("dialler", ["go", "our"])

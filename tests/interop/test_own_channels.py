@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 from tests.interop.conftest import MakePeer
 from tests.interop.names import resolve
 from tests.interop.peers import Peer, logs_of, wait_for_chain
-from tests.kernel.programs import eventually
+from tests.kernel.harness.programs import eventually
 from weave_cli.net.addresses import parse_any_address
 from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord, format_record
 

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.kernel.datapaths import DataPathProcess
-from tests.kernel.namespaces import Host, Underlay
-from tests.kernel.routers import Router
-from tests.kernel.sleeve_hosts import SleeveMesh
+from tests.kernel.harness.datapaths import DataPathProcess
+from tests.kernel.harness.namespaces import Host, Underlay
+from tests.kernel.harness.routers import Router
+from tests.kernel.harness.sleeve_hosts import SleeveMesh
 
 
 @pytest.fixture

@@ -1,6 +1,6 @@
 """Fixtures of the lab tier: hosts that are used again and again, and are clean at the start of each test.
 
-`--engine` selects the engine. A test that depends on the version uses `@on_engines` from tests.lab.matrix.
+`--engine` selects the engine. A test that depends on the version uses `@on_engines` from harness/matrix.py.
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ from typing import Final
 
 import pytest
 
-from tests.lab import engines, fork_server
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.mesh import Mesh, MeshKind
+from tests.lab.harness import engines, fork_server
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.harness.mesh import Mesh, MeshKind
 
 #: The fixtures on which weave keeps running.
 _MESHES: Final = {

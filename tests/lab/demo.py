@@ -10,10 +10,10 @@ from pathlib import Path
 from types import FrameType
 from typing import Final
 
-from tests.lab import engines
-from tests.lab.engines import EngineUnavailableError
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.shell import CommandError
+from tests.lab.harness import engines
+from tests.lab.harness.engines import EngineUnavailableError
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.harness.shell import CommandError
 
 #: The address that the guide tells its reader to replace.
 _HOST1: Final = "192.168.1.10"

@@ -10,8 +10,8 @@ import sys
 from pathlib import Path
 from types import FrameType
 
-from tests.lab import engines
-from tests.lab.hosts import Lab
+from tests.lab.harness import engines
+from tests.lab.harness.hosts import Lab
 from tests.machines.machine import Machine
 from tests.machines.matrix import ARM, ROWS, SELINUX, TYPICAL, Row
 from tests.machines.user_mode import make_machine

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from tests.lab import debian
+from tests.lab.harness import debian
 from tests.machines.cache import MACHINES, locked
 
 

@@ -7,9 +7,9 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Final
 
-from tests.lab.checks import until
-from tests.lab.hosts import LabHost
-from tests.lab.operations import at_once
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import at_once
 from tests.machines.machine import Machine
 
 SETTLE_S: Final = 300.0

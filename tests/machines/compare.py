@@ -12,13 +12,19 @@ from pathlib import Path
 from typing import Final
 
 from tests.bench.measure import prepare_process
-from tests.lab import engines
-from tests.lab.hosts import Lab
+from tests.lab.harness import engines
+from tests.lab.harness.hosts import Lab
 from tests.machines.machine import WITHOUT_DOCKER, Machine
 from tests.machines.matrix import DEBIAN_12, DEBIAN_UNSTABLE, Row
 
 _TESTS: Final = Path(__file__).parents[1]
-_FILES: Final = ("bench/*.py", "lab/**/*.py", "lab/boot.sh", "lab/bin/*", "kernel/namespaces.py")
+_FILES: Final = (
+    "bench/*.py",
+    "lab/**/*.py",
+    "lab/harness/boot.sh",
+    "lab/harness/bin/*",
+    "kernel/harness/namespaces.py",
+)
 #: By kernel. Debian's Docker 28.5 cannot copy the password into a container on the older ones.
 _USERLANDS: Final = {
     "bullseye": DEBIAN_12,

@@ -6,8 +6,8 @@ from collections.abc import Generator, Iterator
 
 import pytest
 
-from tests.lab import engines
-from tests.lab.hosts import Lab, LabHost
+from tests.lab.harness import engines
+from tests.lab.harness.hosts import Lab, LabHost
 from tests.machines.machine import Machine
 from tests.machines.matrix import Row
 from tests.machines.user_mode import make_machine

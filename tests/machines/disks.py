@@ -15,7 +15,7 @@ import time
 from pathlib import Path
 from typing import Final
 
-from tests.lab import busybox, debian
+from tests.lab.harness import busybox, debian
 from tests.machines import architectures
 from tests.machines.cache import MACHINES, locked
 from tests.machines.matrix import Userland

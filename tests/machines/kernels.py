@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from tests.lab import debian
+from tests.lab.harness import debian
 from tests.machines import architectures
 from tests.machines.architectures import AMD64, Architecture
 from tests.machines.cache import MACHINES, locked

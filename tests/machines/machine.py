@@ -17,8 +17,8 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any, Final
 
-from tests.lab.hosts import Lab
-from tests.lab.shell import CommandError, Result
+from tests.lab.harness.hosts import Lab
+from tests.lab.harness.shell import CommandError, Result
 from tests.machines import disks, kernels
 from tests.machines.matrix import Row
 

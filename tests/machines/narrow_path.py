@@ -11,14 +11,20 @@ from pathlib import Path
 from typing import Final
 
 from tests.bench.measure import prepare_process
-from tests.lab import engines
-from tests.lab.hosts import Lab
+from tests.lab.harness import engines
+from tests.lab.harness.hosts import Lab
 from tests.machines.machine import WITHOUT_DOCKER, Machine
 from tests.machines.matrix import DEBIAN_12, Row
 from tests.releases import read_git
 
 _TESTS: Final = Path(__file__).parents[1]
-_FILES: Final = ("*.py", "bench/*.py", "interop/*.py", "kernel/namespaces.py", "machines/wireguard/hosts.py")
+_FILES: Final = (
+    "*.py",
+    "bench/*.py",
+    "interop/*.py",
+    "kernel/harness/namespaces.py",
+    "machines/wireguard/hosts.py",
+)
 #: 0.7.0 lowered the MTU of all containers to that of the path.
 _RELEASE: Final = "516f65ce"
 _COMMAND: Final = "python -m tests.bench.bench_narrow_path /opt/release --encrypted-only --megabytes=1"

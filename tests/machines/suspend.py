@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 from contextlib import contextmanager
 
-from tests.lab.checks import until
+from tests.lab.helpers.checks import until
 
 #: Registers of the PC's real-time clock.
 _MINUTES = 2

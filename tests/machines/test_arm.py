@@ -10,8 +10,8 @@ from typing import Final
 import pytest
 
 from tests.lab import demo
-from tests.lab.checks import until
-from tests.lab.hosts import Lab
+from tests.lab.harness.hosts import Lab
+from tests.lab.helpers.checks import until
 from tests.machines.checks import SETTLE_S, wait_for_ping
 from tests.machines.machine import Machine
 from tests.machines.matrix import ARM, DEBIAN_12, Row

@@ -9,7 +9,7 @@ import json
 
 import pytest
 
-from tests.lab.checks import until
+from tests.lab.helpers.checks import until
 from tests.machines.checks import SETTLE_S, run_on_all, wait_for_ping
 from tests.machines.machine import WITHOUT_DOCKER, booted
 from tests.machines.matrix import TYPICAL

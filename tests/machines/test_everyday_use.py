@@ -11,8 +11,8 @@ import pytest
 
 from tests.advice import fill_in
 from tests.lab import demo
-from tests.lab.checks import until
-from tests.lab.hosts import LabHost
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
 from tests.machines.checks import SETTLE_S, Host, find_problems, wait_for_ping
 from tests.machines.machine import Machine
 from tests.machines.matrix import ROWS, WITHOUT_DOCKER_ZONE, Firewall

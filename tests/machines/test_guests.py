@@ -5,8 +5,8 @@ import re
 import pytest
 
 from tests.lab import demo
-from tests.lab.checks import until
-from tests.lab.guests import ADD_GUESTS, guests_connect, list_open_paths
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.guests import ADD_GUESTS, guests_connect, list_open_paths
 from tests.machines.checks import SETTLE_S
 from tests.machines.machine import booted
 from tests.machines.matrix import DEBIAN_UNSTABLE, Row

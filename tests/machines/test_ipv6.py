@@ -7,8 +7,8 @@ from typing import Final
 import pytest
 
 from tests.advice import accepted, fill_in
-from tests.lab.checks import assert_refused, until
-from tests.lab.hosts import Lab, LabHost
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.helpers.checks import assert_refused, until
 from tests.machines.checks import find_problems, wait_for_ping
 from tests.machines.machine import Machine
 from tests.machines.matrix import DEBIAN_12, Row

@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.lab.checks import until
 from tests.lab.datapath.traffic import check_traffic, find_endpoint
 from tests.lab.datapath.vpn import learn_path, narrow_tunnel
+from tests.lab.helpers.checks import until
 from tests.machines.checks import SETTLE_S, renew_wireguard_session, run_on_all, wait_for_overlay
 from tests.machines.matrix import DEBIAN_12, Row
 from tests.machines.user_mode import UserModeMachine

@@ -6,8 +6,8 @@ from typing import Final
 
 import pytest
 
-from tests.lab.checks import until
-from tests.lab.hosts import LabHost
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
 from tests.machines.checks import SETTLE_S, Host, find_problems
 from tests.machines.machine import Machine
 from tests.machines.matrix import DEBIAN_12_RESOLVED, Row

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.lab.checks import until
+from tests.lab.helpers.checks import until
 from tests.machines.checks import SETTLE_S
 from tests.machines.machine import Machine
 from tests.machines.matrix import SELINUX

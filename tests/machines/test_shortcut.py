@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from tests.lab.checks import until
-from tests.lab.hosts import LabHost
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
 from tests.machines.checks import SETTLE_S, wait_for_ping
 from tests.machines.machine import Machine
 from tests.machines.matrix import DEBIAN_12, DEBIAN_UNSTABLE, Row

@@ -10,8 +10,8 @@ from itertools import combinations, product
 
 import pytest
 
-from tests.lab.checks import until
 from tests.lab.datapath.traffic import check_traffic, find_endpoint
+from tests.lab.helpers.checks import until
 from tests.machines.checks import (
     SETTLE_S,
     renew_wireguard_session,

@@ -15,8 +15,8 @@ from dataclasses import replace
 import pytest
 
 from tests.bench.routed_wireguard import route_docker_bridges
-from tests.lab.checks import until
 from tests.lab.datapath.traffic import Endpoint, check_exposure, check_shortcut, check_traffic, find_endpoint
+from tests.lab.helpers.checks import until
 from tests.machines.checks import (
     SETTLE_S,
     find_problems,

@@ -12,7 +12,7 @@ from typing import Final
 
 import pytest
 
-from tests.lab.hosts import Lab
+from tests.lab.harness.hosts import Lab
 from tests.machines.machine import WITHOUT_DOCKER, Machine
 from tests.machines.matrix import DEBIAN_12, DEBIAN_13, DEBIAN_UNSTABLE, Row
 
@@ -20,8 +20,8 @@ _HERE: Final = Path(__file__).parent
 _REPOSITORY: Final = _HERE.parents[1]
 #: Copied into the machine and run there.
 _FILES: Final = (
-    _REPOSITORY / "tests/kernel/namespaces.py",
-    _REPOSITORY / "tests/kernel/forged_frames.py",
+    _REPOSITORY / "tests/kernel/harness/namespaces.py",
+    _REPOSITORY / "tests/kernel/harness/forged_frames.py",
     *sorted((_HERE / "wireguard").glob("*.py")),
 )
 _ROWS: Final = (

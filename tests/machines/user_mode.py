@@ -10,7 +10,7 @@ import subprocess
 from pathlib import Path
 from typing import Final
 
-from tests.lab.hosts import Lab
+from tests.lab.harness.hosts import Lab
 from tests.machines import kernels
 from tests.machines.machine import Machine
 from tests.machines.matrix import Row

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab import engines
-from tests.lab.hosts import Lab
+from tests.lab.harness import engines
+from tests.lab.harness.hosts import Lab
 from tests.packaging.hosts import REPOSITORY
 
 

@@ -7,8 +7,8 @@ import subprocess
 from pathlib import Path
 from typing import Final
 
-from tests.lab import debian
-from tests.lab.hosts import Lab, LabHost
+from tests.lab.harness import debian
+from tests.lab.harness.hosts import Lab, LabHost
 from tests.lab.needs import CACHE
 
 REPOSITORY: Final = Path(__file__).resolve().parents[2]

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab.checks import wait_for_ping
-from tests.lab.hosts import Lab, LabHost
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.helpers.checks import wait_for_ping
 from tests.packaging.hosts import REPOSITORY, prepare_host
 
 

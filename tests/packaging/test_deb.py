@@ -7,9 +7,9 @@ from typing import Final
 
 import pytest
 
-from tests.lab.checks import wait_for_ping
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.systemd import boot_with_systemd
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.harness.systemd import boot_with_systemd
+from tests.lab.helpers.checks import wait_for_ping
 from tests.packaging.hosts import REPOSITORY, SLOW_S, bootstrap, mount_release, prepare_host
 
 pytestmark = pytest.mark.timeout(1800)

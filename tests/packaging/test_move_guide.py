@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from tests.lab.checks import wait_for_ping
-from tests.lab.hosts import Lab
+from tests.lab.harness.hosts import Lab
+from tests.lab.helpers.checks import wait_for_ping
 
 
 def test_a_host_migrates_with_running_containers(lab: Lab) -> None:

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.lab import demo
-from tests.lab.hosts import Lab, LabHost
+from tests.lab.harness.hosts import Lab, LabHost
 from tests.packaging.hosts import REPOSITORY, SLOW_S, prepare_host
 
 _ENVIRONMENT = "/opt/pipx/venvs/weave-cli"

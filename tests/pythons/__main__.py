@@ -15,7 +15,7 @@ import time
 from pathlib import Path
 from typing import Final
 
-from tests.lab import debian
+from tests.lab.harness import debian
 from tests.lab.needs import CACHE
 from tests.pythons.matrix import REPOSITORY, ROWS, Row, oldest_releases
 

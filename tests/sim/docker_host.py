@@ -15,9 +15,10 @@ from weave_cli.attach.addresses.controller import AddressController, Timing
 from weave_cli.attach.addresses.table import AddressTable, Key
 from weave_cli.base.errors import DockerError, RouterError, WeaveError
 from weave_cli.base.names import ANONYMOUS_OWNER, MESH_DRIVER, MESH_NETWORK, SHARED_KEY_OPTION
-from weave_cli.engine import attachments, networks, reconnection
+from weave_cli.engine import attachments, networks
 from weave_cli.engine.attachments import Attachment
 from weave_cli.engine.docker_network import DockerNetwork
+from weave_cli.engine.restarts import reconnection
 from weave_cli.net.addresses import Cidr, format_address, parse_cidr
 from weave_cli.net.ip_ranges import find_ip_range
 from weave_cli.net.networks import AUTOMATIC, derive_isolated_network

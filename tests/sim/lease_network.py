@@ -14,8 +14,8 @@ from tests.fakes.router_disk import DiskCopy
 from weave_cli.base.names import PeerName
 from weave_cli.net.addresses import Cidr
 from weave_cli.net.ipam_init import IpamInit
-from weave_cli.router.ipam.lease_messages import CHANNEL
-from weave_cli.router.ipam.leases import Leases
+from weave_cli.router.ipam.leases.messages import CHANNEL
+from weave_cli.router.ipam.leases.own_lease import Leases
 from weave_cli.router.ipam.operations import Refused, Succeeded
 
 LEASE_S = 40

@@ -14,7 +14,7 @@ from tests.sim.lease_network import LeaseNetwork
 from weave_cli.base.connection_failures import MeshSides
 from weave_cli.base.names import PeerName
 from weave_cli.net.ipam_init import IpamInit
-from weave_cli.router.ipam.merge_messages import CHANNEL, Kind, decode_message
+from weave_cli.router.ipam.merge.messages import CHANNEL, Kind, decode_message
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.wire.messages import Tag, decode_unicast
 

@@ -8,7 +8,7 @@ import pytest
 
 from tests.fakes.mesh_nodes import PORT
 from tests.fakes.network import FakeNetwork, Station
-from weave_cli.router.mesh.candidates import MemberAddresses
+from weave_cli.router.mesh.dialling.candidates import MemberAddresses
 
 pytestmark = pytest.mark.sim
 

@@ -13,7 +13,7 @@ from tests.sim.lease_network import EXPIRY_S
 from tests.sim.merge_network import MergeNetwork
 from tests.sim.seeds import with_seeds
 from weave_cli.base.connection_failures import MergeObstacle
-from weave_cli.router.ipam.merge_messages import Kind
+from weave_cli.router.ipam.merge.messages import Kind
 from weave_cli.router.ipam.reporting import report_addresses
 
 pytestmark = pytest.mark.sim

@@ -7,7 +7,7 @@ import pytest
 from tests.fakes.mesh_nodes import PORT, peer_name
 from tests.fakes.network import FakeNetwork
 from tests.fakes.old_node import OldNode
-from weave_cli.router.mesh.dial_schedule import DirectTarget
+from weave_cli.router.mesh.dialling.schedule import DirectTarget
 from weave_cli.router.mesh.local_peer import LocalConnection
 from weave_cli.router.mesh.node import MeshNode
 

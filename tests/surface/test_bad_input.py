@@ -276,7 +276,7 @@ def test_invalid_variables_are_named(
 def test_missing_docker_is_reported(
     line: str, capsys: Captured, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    monkeypatch.setattr("weave_cli.engine.docker_retry._TIMEOUT_S", 0)
+    monkeypatch.setattr("weave_cli.engine.connection.docker_retry._TIMEOUT_S", 0)
     monkeypatch.setattr("weave_cli.base.lock._PATH", str(tmp_path / "lock"))
     assert root.run([line]) == 1
     output = capsys.readouterr()

@@ -19,10 +19,10 @@ _OTHER_CLOCKS = {
     r"\btime\.time(_ns)?\b|from time import|\bdatetime\.(utc)?now\b": {
         "base/clock.py": "the conversion to Unix time",
         "deploy/image/installation.py": "compared with the times of files",
-        "deploy/services.py": "compared with the start times from Docker and systemd",
+        "deploy/systemd/services.py": "compared with the start times from Docker and systemd",
         "engine/event_log.py": "sent",
         "engine/gateway_network.py": "compared with Docker's times",
-        "engine/reconnection.py": "compared with Docker's times",
+        "engine/restarts/reconnection.py": "compared with Docker's times",
         "host/system/liveness.py": "compared with the time of a file",
         "host/system/systemd.py": "converts systemd's times",
         "lifecycle/checks/dockerd_config.py": "compared with the time of a file",

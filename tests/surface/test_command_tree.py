@@ -191,7 +191,7 @@ def test_help_imports_neither_slow_libraries_nor_linux_code() -> None:
 @pytest.mark.parametrize("line", ["setup", "launch", "invite ls", "forward db:80 0"])
 def test_client_side_of_commands_loads_on_macos(line: str) -> None:
     process = subprocess.run(
-        [sys.executable, "-m", "tests.lab.macos_client", *line.split()],
+        [sys.executable, "-m", "tests.lab.programs.macos_client", *line.split()],
         cwd=_ROOT,
         env={**os.environ, "DOCKER_HOST": "tcp://127.0.0.1:9", "WEAVE_DEBUG": "1"},
         capture_output=True,

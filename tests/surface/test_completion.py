@@ -16,7 +16,7 @@ import pytest
 
 from tests.fakes.mesh_reports import mesh_report
 from tests.fakes.router_http import serving
-from tests.lab.terminal import Terminal
+from tests.lab.harness.terminal import Terminal
 from weave_cli.cli.registry import COMMANDS
 from weave_cli.router_api.report.dns import DnsEntry
 from weave_cli.router_api.report.reports import Report

@@ -25,7 +25,7 @@ def list_callers(function: str) -> set[str]:
     [
         ("Fix", "base/fixes.py"),
         ("allow_traffic", "cli/doctor/firewall_fixes.py"),
-        ("restart_containers", "engine/restart_advice.py"),
+        ("restart_containers", "engine/restarts/restart_advice.py"),
     ],
 )
 def test_a_constructor_that_takes_any_command_has_one_caller(constructor: str, caller: str) -> None:

@@ -60,7 +60,7 @@ LIBRARIES: Mapping[str, tuple[str, ...]] = {
     "requests": (
         "weave_cli.base.http_session",
         "weave_cli.router_api.sync",
-        "weave_cli.deploy.helper_container",
+        "weave_cli.deploy.helper.helper_container",
         "weave_cli.deploy.plugin_sockets",
         "weave_cli.engine",
         "weave_cli.deploy.image.builder",
@@ -70,7 +70,7 @@ LIBRARIES: Mapping[str, tuple[str, ...]] = {
     "subprocess": (
         "weave_cli.host.system.binaries",
         "weave_cli.cli.commands.docker_command",
-        "weave_cli.engine.ssh_transport",
+        "weave_cli.engine.connection.ssh_transport",
     ),
     "aiohttp": ("weave_cli.router.http", "weave_cli.plugin.server", "weave_cli.router_api.aio"),
     "dns": ("weave_cli.net.mdns", "weave_cli.router_api.dns_client"),
@@ -114,7 +114,7 @@ PURE = (
     "weave_cli.cli.doctor.connectivity.results",
     "weave_cli.cli.doctor.findings",
     "weave_cli.cli.forward.limited_targets",
-    "weave_cli.engine.plugin_handshake",
+    "weave_cli.engine.restarts.plugin_handshake",
     "weave_cli.lifecycle.planner",
     "weave_cli.lifecycle.rollback",
     "weave_cli.lifecycle.finish",
@@ -132,14 +132,14 @@ PURE = (
     "weave_cli.cli.status.topology_layout",
     "weave_cli.cli.status.topology_picture",
     "weave_cli.cli.status.topology_text",
-    "weave_cli.deploy.extra_options",
-    "weave_cli.deploy.flags",
-    "weave_cli.deploy.helper_request",
+    "weave_cli.deploy.config.extra_options",
+    "weave_cli.deploy.config.flags",
+    "weave_cli.deploy.helper.helper_request",
     "weave_cli.deploy.host_state",
-    "weave_cli.deploy.launch_options",
+    "weave_cli.deploy.config.launch_options",
     "weave_cli.deploy.specs",
     "weave_cli.engine.docker_network",
-    "weave_cli.engine.facts",
+    "weave_cli.engine.container_values",
     "weave_cli.engine.managed_spec",
     "weave_cli.host.firewall.chains",
     "weave_cli.host.firewall.facts",
@@ -148,7 +148,7 @@ PURE = (
     "weave_cli.host.firewall.rules",
     "weave_cli.net.addresses",
     "weave_cli.net.hostname_rule",
-    "weave_cli.net.http1",
+    "weave_cli.proxy.http.http1",
     "weave_cli.net.ip_ranges",
     "weave_cli.net.ipam_init",
     "weave_cli.net.ipv6",
@@ -224,15 +224,15 @@ PURE = (
     "weave_cli.router.ipam.founding",
     "weave_cli.router.ipam.free_space",
     "weave_cli.router.ipam.interfaces",
-    "weave_cli.router.ipam.lease_messages",
-    "weave_cli.router.ipam.lease_rounds",
-    "weave_cli.router.ipam.lease_table",
-    "weave_cli.router.ipam.lease_voters",
-    "weave_cli.router.ipam.lease_watcher",
-    "weave_cli.router.ipam.leases",
-    "weave_cli.router.ipam.merge_messages",
-    "weave_cli.router.ipam.merge_vote",
-    "weave_cli.router.ipam.merging",
+    "weave_cli.router.ipam.leases.messages",
+    "weave_cli.router.ipam.leases.rounds",
+    "weave_cli.router.ipam.leases.table",
+    "weave_cli.router.ipam.leases.voters",
+    "weave_cli.router.ipam.leases.watcher",
+    "weave_cli.router.ipam.leases.own_lease",
+    "weave_cli.router.ipam.merge.messages",
+    "weave_cli.router.ipam.merge.vote",
+    "weave_cli.router.ipam.merge.channel",
     "weave_cli.router.ipam.messages",
     "weave_cli.router.ipam.nicknames",
     "weave_cli.router.ipam.operation_queue",
@@ -341,8 +341,8 @@ def test_environment_is_read_by_settings_alone() -> None:
         and isinstance(node.value, ast.Name)
         and node.value.id == "os"
     }
-    # engine/sdk.py only hides DOCKER_CONFIG from the SDK, and restores it.
-    assert readers == {"weave_cli.base.settings", "weave_cli.engine.sdk"}
+    # engine/connection/sdk.py only hides DOCKER_CONFIG from the SDK, and restores it.
+    assert readers == {"weave_cli.base.settings", "weave_cli.engine.connection.sdk"}
 
 
 def test_no_modules_import_each_other():

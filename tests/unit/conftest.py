@@ -71,7 +71,7 @@ def discovery_directory(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None
 def config_directory(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Path:
     """The directory of the stored configuration; initially missing."""
     directory = tmp_path / "weave-config"
-    monkeypatch.setattr("weave_cli.deploy.host_config.CONFIG_DIRECTORY", str(directory))
+    monkeypatch.setattr("weave_cli.deploy.config.host_config.CONFIG_DIRECTORY", str(directory))
     return directory
 
 
@@ -124,7 +124,7 @@ def api(monkeypatch: pytest.MonkeyPatch) -> Iterator[CannedRouterApi]:
 def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
     """A fake Docker engine without a socket, which also takes the place of the SDK."""
     engine = FakeEngine()
-    monkeypatch.setattr("weave_cli.engine.client.get_sdk", lambda *_: engine.client)
+    monkeypatch.setattr("weave_cli.engine.connection.client.get_sdk", lambda *_: engine.client)
     return engine
 
 

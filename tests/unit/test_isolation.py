@@ -1,4 +1,4 @@
-"""The isolation is in effect. tests/kernel/test_unit_isolation.py tests what it prevents."""
+"""The isolation is in effect. tests/kernel/harness/test_unit_isolation.py tests what it prevents."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.deploy.router_call import explain_unreachable, explaining_unreachable, is_router_down
 from weave_cli.engine import lookup
-from weave_cli.engine.facts import CONTAINER_ID
+from weave_cli.engine.container_values import CONTAINER_ID
 from weave_cli.host.devices.bridge_addresses import list_addresses_or_warn
 from weave_cli.host.devices.guest import read_guest
 from weave_cli.net.addresses import AddressSpec, Cidr, Fixed, FromSubnet, check_assignable, list_unused

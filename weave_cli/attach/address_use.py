@@ -15,9 +15,9 @@ from weave_cli.base.fixes import Fix
 from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, PLUGIN_DRIVERS
 from weave_cli.base.reporter import Reporter
 from weave_cli.engine import lookup
-from weave_cli.engine.client import Docker
-from weave_cli.engine.facts import RunningContainer, read_endpoints, read_networks
-from weave_cli.engine.reconnection import prepare_reconnect
+from weave_cli.engine.connection.client import Docker
+from weave_cli.engine.container_values import RunningContainer, read_endpoints, read_networks
+from weave_cli.engine.restarts.reconnection import prepare_reconnect
 from weave_cli.host.devices.guest import read_guest
 from weave_cli.host.netlink.netns import read_interfaces
 from weave_cli.net.addresses import Cidr, format_address, parse_address, parse_cidr

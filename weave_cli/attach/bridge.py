@@ -11,9 +11,9 @@ from weave_cli.base.names import BRIDGE, VXLAN_DEVICE
 from weave_cli.base.plan import PlannedAction, removal, removals
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
-from weave_cli.deploy.boot_guard import list_boot_guard_files, remove_boot_guard
+from weave_cli.deploy.systemd.boot_guard import list_boot_guard_files, remove_boot_guard
 from weave_cli.engine.attachments import list_driver_networks
-from weave_cli.engine.client import Docker
+from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.engine.gateway_settings import NAME_OPTION
 from weave_cli.host import network

@@ -33,11 +33,11 @@ from weave_cli.base.interrupts import FINISHED, undone_by, uninterruptible
 from weave_cli.base.lock import host_lock, owner_lock
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
+from weave_cli.deploy.config.stored_limit import refuse_if_limited
 from weave_cli.deploy.own_containers import kill_container
-from weave_cli.deploy.stored_limit import refuse_if_limited
 from weave_cli.engine import lookup
-from weave_cli.engine.client import Docker
-from weave_cli.engine.facts import RunningContainer
+from weave_cli.engine.connection.client import Docker
+from weave_cli.engine.container_values import RunningContainer
 from weave_cli.host.devices.bridge import read_bridge
 from weave_cli.host.devices.guest import (
     attach_guest,

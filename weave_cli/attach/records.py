@@ -25,7 +25,7 @@ from weave_cli.base.names import (
 )
 from weave_cli.deploy.plugin_sockets import is_plugin_listening, is_swarm_plugin_listening
 from weave_cli.deploy.proxy_beacon import find_proxy
-from weave_cli.engine.facts import SHORT_ID_LENGTH, NetworkEndpoint, RunningContainer
+from weave_cli.engine.container_values import SHORT_ID_LENGTH, NetworkEndpoint, RunningContainer
 from weave_cli.engine.lookup import list_network_rows, refresh_running
 from weave_cli.host.devices.container_links import read_peer_addresses
 from weave_cli.host.devices.veth import is_link_present
@@ -56,7 +56,7 @@ from weave_cli.router_api.discovery import (
 from weave_cli.router_api.sync import RouterClient
 
 if TYPE_CHECKING:
-    from weave_cli.engine.client import Docker
+    from weave_cli.engine.connection.client import Docker
 
 _MAX_RECORD_BYTES: Final = 60_000
 #: A container can expose a range of thousands of ports.

@@ -26,8 +26,8 @@ from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError
 from weave_cli.base.reporter import Reporter
 from weave_cli.engine import lookup
-from weave_cli.engine.client import Docker
-from weave_cli.engine.facts import read_row_name
+from weave_cli.engine.connection.client import Docker
+from weave_cli.engine.container_values import read_row_name
 from weave_cli.host.devices.guest import find_guest_ports
 from weave_cli.net.addresses import Cidr
 from weave_cli.router_api.allocation_pause import pause_allocation

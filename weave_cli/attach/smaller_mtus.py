@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from weave_cli.base.names import HOST_LINK_PREFIX, MTU_OPTION, host_link
-from weave_cli.engine.client import Docker
+from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.lookup import inspect_network, list_network_rows
 from weave_cli.host.devices.port_mtus import is_container_port, list_guests
 from weave_cli.host.netlink.links import Link

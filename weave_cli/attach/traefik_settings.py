@@ -8,8 +8,8 @@ from http import HTTPStatus
 from typing import Final
 
 from weave_cli.deploy.container_copies import unpack_file
-from weave_cli.engine.client import Docker, docker_errors, ignoring_error
-from weave_cli.engine.facts import Facts
+from weave_cli.engine.connection.client import Docker, docker_errors, ignoring_error
+from weave_cli.engine.container_values import Facts
 
 #: A label's name in a constraint, or in the template of the default rule.
 _REFERENCE: Final = re.compile(r'(?:\bLabel(?:Regex)?\(\s*\\?[`"]|\.Labels\s+\\?[`"]|\.Labels\.)([\w./-]+)')

@@ -118,7 +118,7 @@ def allow_traffic(*commands: str) -> Fix:
 
 
 def restart_containers(command: str) -> Fix:
-    """Restart named containers. Only engine/restart_advice.py calls this."""
+    """Restart named containers. Only engine/restarts/restart_advice.py calls this."""
     return Fix((escape_line(command),), ())
 
 

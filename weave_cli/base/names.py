@@ -56,7 +56,7 @@ ROUTER_CONTAINER: Final = "weave"
 PLUGIN_CONTAINER: Final = "weaveplugin"
 PROXY_CONTAINER: Final = "weaveproxy"
 STATE_DIRECTORY: Final = "/weavedb"
-#: On the host; see deploy/host_config.py.
+#: On the host; see deploy/config/host_config.py.
 CONFIG_DIRECTORY: Final = "/var/lib/weave-config"
 #: On the host. It has a directory with a socket for each network.
 DISCOVERY_DIRECTORY: Final = "/var/lib/weave-discovery"

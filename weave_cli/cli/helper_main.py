@@ -2,7 +2,7 @@
 
     python -m weave_cli.cli.helper_main < request
 
-Stdin carries the request, then the numbers of signals to deliver: see deploy/helper_request.py.
+Stdin carries the request, then the numbers of signals to deliver: see deploy/helper/helper_request.py.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from weave_cli.base.errors import UsageError
 from weave_cli.base.settings import adopt_environment
 from weave_cli.cli.output.console import print_error, print_stderr
 from weave_cli.cli.root import run
-from weave_cli.deploy.helper_request import read_request
+from weave_cli.deploy.helper.helper_request import read_request
 
 _STDIN: Final = 0
 

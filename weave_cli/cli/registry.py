@@ -161,7 +161,7 @@ def suggest_command(name: str) -> str | None:
     """Return the command line that the user probably meant, such as `weave status`."""
     name = name.lower()
     if name in ("log", "logs"):
-        from weave_cli.deploy.services import format_log_command  # too heavy for help and completion
+        from weave_cli.deploy.systemd.services import format_log_command  # too heavy for help and completion
 
         return format_log_command(ROUTER_CONTAINER)
     match = ALIASES.get(name)

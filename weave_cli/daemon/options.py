@@ -2,8 +2,8 @@
 
 An option is a field of the options class of each daemon that has it, created by a `Section`. Everything else
 is derived from that field: the daemon's argparse parser (here), the click option of `weave launch`
-(cli/launch/options.py), how it is stored (deploy/config_values.py), and the argument that launch passes to
-the daemon (deploy/launch_options.py).
+(cli/launch/options.py), how it is stored (deploy/config/values.py), and the argument that launch passes to
+the daemon (deploy/config/launch_options.py).
 
 Containers and systemd units keep their arguments across upgrades, so never remove or rename a flag.
 """

@@ -20,10 +20,10 @@ from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.deploy.gateway_isolator import should_isolate
 from weave_cli.engine import lookup
-from weave_cli.engine.client import Docker, open_docker, read_engine_facts, read_info
+from weave_cli.engine.connection.client import Docker, open_docker, read_engine_facts, read_info
+from weave_cli.engine.connection.support import check_supported
 from weave_cli.engine.docker_network import list_subnets
 from weave_cli.engine.gateway_settings import STANDARD_MTU, HostSettings, choose_options, format_creation
-from weave_cli.engine.support import check_supported
 from weave_cli.host.netlink.routes import list_routes
 
 CONSEQUENCE: Final = "containers cannot start on a weave network that overlaps with it"

@@ -20,10 +20,10 @@ from weave_cli.base.settings import Settings
 from weave_cli.deploy.image.architecture import find_foreign_architecture
 from weave_cli.deploy.image.installation import has_changed_since
 from weave_cli.deploy.image.recipe import find_content_id
-from weave_cli.deploy.services import find_service
 from weave_cli.deploy.status import read_report
+from weave_cli.deploy.systemd.services import find_service
 from weave_cli.engine import lookup
-from weave_cli.engine.facts import OurContainer
+from weave_cli.engine.container_values import OurContainer
 from weave_cli.engine.managed_spec import ManagedPlugin
 from weave_cli.host.system import systemd
 

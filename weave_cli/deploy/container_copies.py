@@ -16,8 +16,8 @@ from weave_cli.base.errors import DockerError
 from weave_cli.base.names import PASSWORD_FILE
 from weave_cli.base.password_file import read_password
 from weave_cli.engine import lookup
-from weave_cli.engine.client import Docker, docker_errors
-from weave_cli.engine.facts import OurContainer, no_such_container
+from weave_cli.engine.connection.client import Docker, docker_errors
+from weave_cli.engine.container_values import OurContainer, no_such_container
 
 #: The password, and the file that tells a router that it is restarting.
 _KEPT_FILES: Final = (PASSWORD_FILE, "/restart.sentinel")

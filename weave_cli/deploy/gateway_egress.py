@@ -12,7 +12,7 @@ from ipaddress import ip_network
 from typing import Final
 
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
-from weave_cli.engine.client import Docker
+from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.gateway_network import inspect_gateway
 from weave_cli.engine.gateway_settings import asks_for_nat, list_routed_subnets
 from weave_cli.engine.lookup import inspect_network

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from weave_cli.engine.client import Docker, read_engine_facts
+from weave_cli.engine.connection.client import Docker, read_engine_facts
 from weave_cli.host.firewall.gateway_isolation import can_isolate, filters_all_bridges
 
 

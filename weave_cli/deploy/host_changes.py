@@ -17,14 +17,15 @@ from weave_cli.base.host_files import HOST_FILES, on_host, real_host_path
 from weave_cli.base.names import DOCKER_DIRECTORY
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.plugin_options import CONTAINERS_MOUNT, CONTAINERS_OPTION
-from weave_cli.deploy import flags, services
-from weave_cli.deploy.host_config import HostConfig
-from weave_cli.deploy.launch_options import Component
-from weave_cli.deploy.service_units import DROP_IN, SOCKET_UNIT
+from weave_cli.deploy.config import flags
+from weave_cli.deploy.config.host_config import HostConfig
+from weave_cli.deploy.config.launch_options import Component
 from weave_cli.deploy.specs import find_option
+from weave_cli.deploy.systemd import services
+from weave_cli.deploy.systemd.service_units import DROP_IN, SOCKET_UNIT
 from weave_cli.engine import lookup
-from weave_cli.engine.client import Docker
-from weave_cli.engine.facts import Facts, OurContainer
+from weave_cli.engine.connection.client import Docker
+from weave_cli.engine.container_values import Facts, OurContainer
 from weave_cli.host.system import systemd
 from weave_cli.host.system.avahi import list_avahi_mounts
 from weave_cli.host.system.identity import MACHINE_ID_PATHS

@@ -9,12 +9,12 @@ from typing import Any, Final, NamedTuple
 
 from weave_cli.base.fixes import Fix, Safe, paste
 from weave_cli.base.names import DEFAULT_RANGE
-from weave_cli.deploy import flags
-from weave_cli.deploy.config_values import DOCKER_ARGS, Values, list_changed
-from weave_cli.deploy.host_config import HostConfig
-from weave_cli.deploy.launch_options import COMPONENTS, Component
-from weave_cli.deploy.service_units import ROUTER_UNIT
-from weave_cli.engine.facts import STOPPED_STATUSES, OurContainer
+from weave_cli.deploy.config import flags
+from weave_cli.deploy.config.host_config import HostConfig
+from weave_cli.deploy.config.launch_options import COMPONENTS, Component
+from weave_cli.deploy.config.values import DOCKER_ARGS, Values, list_changed
+from weave_cli.deploy.systemd.service_units import ROUTER_UNIT
+from weave_cli.engine.container_values import STOPPED_STATUSES, OurContainer
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.ipv6 import derive_subnet6, parse_subnet6
 

@@ -19,10 +19,10 @@ from docker.errors import NotFound
 from weave_cli.base.names import SWARM_DRIVER
 from weave_cli.deploy.own_containers import make_labels
 from weave_cli.deploy.tar_streams import add_member, drain
-from weave_cli.engine.client import Docker, docker_errors, ignoring_error
+from weave_cli.engine.connection.client import Docker, docker_errors, ignoring_error
+from weave_cli.engine.connection.sdk import send_request
 from weave_cli.engine.lookup import find_managed
 from weave_cli.engine.managed_spec import ManagedPlugin
-from weave_cli.engine.sdk import send_request
 
 if TYPE_CHECKING:
     from _typeshed import WriteableBuffer

@@ -11,9 +11,9 @@ from docker.types import IPAMPool
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, PLUGIN_DRIVERS
 from weave_cli.deploy.address_pools import list_next_subnets
 from weave_cli.engine import gateway_network, lookup, networks
-from weave_cli.engine.client import Docker, read_info
-from weave_cli.engine.errors import QueryError
-from weave_cli.engine.facts import Facts
+from weave_cli.engine.connection.client import Docker, read_info
+from weave_cli.engine.connection.errors import QueryError
+from weave_cli.engine.container_values import Facts
 from weave_cli.engine.gateway_settings import HostSettings, is_isolated_by_weave
 from weave_cli.host.netlink.routes import list_routes
 

@@ -10,11 +10,13 @@ from dataclasses import replace
 from weave_cli.base.errors import RouterError, StoreError
 from weave_cli.base.names import MULTICAST_OPTION, OPTIONS_LABEL, PASSWORD_FILE
 from weave_cli.base.settings import Settings
-from weave_cli.deploy import flags, own_containers, services
-from weave_cli.deploy.config_recovery import has_password, parse_command, parse_managed
-from weave_cli.deploy.config_values import Values, expand_values
+from weave_cli.deploy import own_containers
+from weave_cli.deploy.config import flags
+from weave_cli.deploy.config.host_config import HostConfig, read_config
+from weave_cli.deploy.config.launch_options import COMPONENTS, Component, container_name
+from weave_cli.deploy.config.recovery import has_password, parse_command, parse_managed
+from weave_cli.deploy.config.values import Values, expand_values
 from weave_cli.deploy.container_copies import read_file
-from weave_cli.deploy.host_config import HostConfig, read_config
 from weave_cli.deploy.host_state import (
     STAGED_SUFFIX,
     DefaultNetwork,
@@ -24,13 +26,13 @@ from weave_cli.deploy.host_state import (
     NetworkSpec,
     select_applied,
 )
-from weave_cli.deploy.launch_options import COMPONENTS, Component, container_name
 from weave_cli.deploy.managed_plugin import find_ours
-from weave_cli.deploy.service_units import COMPUTED_NAMES, read_given
+from weave_cli.deploy.systemd import services
+from weave_cli.deploy.systemd.service_units import COMPUTED_NAMES, read_given
 from weave_cli.engine import lookup
 from weave_cli.engine.attachments import list_driver_networks
-from weave_cli.engine.client import Docker
-from weave_cli.engine.facts import OurContainer, read_row_name
+from weave_cli.engine.connection.client import Docker
+from weave_cli.engine.container_values import OurContainer, read_row_name
 from weave_cli.engine.network_references import find_network_id
 from weave_cli.engine.networks import find_our_network
 from weave_cli.router_api.sync import CHANGE_TIMEOUT_S, RouterClient

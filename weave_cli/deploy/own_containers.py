@@ -23,7 +23,7 @@ from weave_cli.base.errors import DockerError
 from weave_cli.base.names import COMPONENT_LABEL, LABEL, NO_UPDATE_LABELS, PASSWORD_FILE, image_name
 from weave_cli.base.secret_files import CONTAINER_KEY
 from weave_cli.base.settings import RESTARTED
-from weave_cli.deploy.extra_options import ExtraOptions, add_to_host_config
+from weave_cli.deploy.config.extra_options import ExtraOptions, add_to_host_config
 from weave_cli.deploy.specs import (
     LOG_LIMITS,
     MAPPED_CAPABILITIES,
@@ -33,10 +33,10 @@ from weave_cli.deploy.specs import (
     Mount,
 )
 from weave_cli.deploy.tar_streams import add_member
-from weave_cli.engine.client import Docker, docker_errors, ignoring_error, read_info
-from weave_cli.engine.errors import QueryError
+from weave_cli.engine.connection.client import Docker, docker_errors, ignoring_error, read_info
+from weave_cli.engine.connection.errors import QueryError
+from weave_cli.engine.connection.support import SNAP_REMEDY, is_snap
 from weave_cli.engine.lookup import list_container_rows
-from weave_cli.engine.support import SNAP_REMEDY, is_snap
 
 NO_RESTART: Final = {"Name": "no", "MaximumRetryCount": 0}
 _ALWAYS: Final = {"Name": "always", "MaximumRetryCount": 0}

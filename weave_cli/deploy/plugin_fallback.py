@@ -26,7 +26,7 @@ from weave_cli.base.host_files import on_host
 from weave_cli.base.names import ABSENCE_FILE, PLUGIN_DRIVERS, PLUGIN_SOCKET_DIRECTORY
 from weave_cli.base.reporter import Reporter
 from weave_cli.deploy.plugin_sockets import DIRECTORY, has_listener
-from weave_cli.engine.plugin_handshake import IS_STOPPING, Handshake
+from weave_cli.engine.restarts.plugin_handshake import IS_STOPPING, Handshake
 from weave_cli.host.system.own_files import write_public_file
 
 _SPEC_DIRECTORY: Final = Path("/etc/docker/plugins")

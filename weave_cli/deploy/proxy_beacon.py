@@ -17,9 +17,9 @@ from weave_cli.base.host_files import on_host
 from weave_cli.base.names import DOCKER_DIRECTORY, PROXY_BEACON, PROXY_CONTAINER
 from weave_cli.base.settings import Settings
 from weave_cli.base.unix_connection import connect_unix, is_served_by_root
-from weave_cli.deploy.services import has_just_started
+from weave_cli.deploy.systemd.services import has_just_started
 from weave_cli.engine import lookup
-from weave_cli.engine.facts import OurContainer
+from weave_cli.engine.container_values import OurContainer
 from weave_cli.net.proxy_listeners import parse_listen_address
 
 _TIMEOUT_S: Final = 2.0

@@ -13,11 +13,11 @@ from weave_cli.base.docker_endpoint import may_lead_to
 from weave_cli.base.errors import DockerError, WeaveError
 from weave_cli.base.names import PROXY_CONTAINER, PROXY_PORT
 from weave_cli.base.settings import Settings, read_original_settings, read_settings, restore_docker_host
-from weave_cli.deploy import flags
-from weave_cli.deploy.host_config import read_config
+from weave_cli.deploy.config import flags
+from weave_cli.deploy.config.host_config import read_config
 from weave_cli.deploy.proxy_beacon import list_listeners, points_to_proxy
 from weave_cli.engine import lookup
-from weave_cli.engine.facts import read_our_container
+from weave_cli.engine.container_values import read_our_container
 from weave_cli.net.proxy_listeners import ANY_ADDRESS, advertise
 
 

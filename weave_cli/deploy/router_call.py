@@ -12,11 +12,11 @@ from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import DockerError, RouterError, WeaveError
 from weave_cli.base.names import COMPONENT_LABEL
 from weave_cli.base.settings import Settings
-from weave_cli.deploy.service_units import ROUTER_UNIT
-from weave_cli.deploy.services import are_installed, find_service, has_just_started
 from weave_cli.deploy.start_advice import read_start_advice
+from weave_cli.deploy.systemd.service_units import ROUTER_UNIT
+from weave_cli.deploy.systemd.services import are_installed, find_service, has_just_started
 from weave_cli.engine import lookup
-from weave_cli.engine.facts import RESUMER, OurContainer
+from weave_cli.engine.container_values import RESUMER, OurContainer
 from weave_cli.router_api.sync import (
     RESPONSE_TIMEOUT_S,
     STATUS_TIMEOUT_S,

@@ -32,11 +32,11 @@ from weave_cli.base.names import (
 )
 from weave_cli.base.settings import HOST_ROOT, Settings
 from weave_cli.daemon.plugin_options import CONTAINERS_MOUNT
-from weave_cli.deploy.extra_options import ExtraOptions, parse_extra_options
+from weave_cli.deploy.config.extra_options import ExtraOptions, parse_extra_options
 from weave_cli.host.system.discovery_directory import SETTINGS_DIRECTORY, SETTINGS_MOUNT
 
 if TYPE_CHECKING:
-    from weave_cli.deploy.launch_options import Daemon
+    from weave_cli.deploy.config.launch_options import Daemon
 
 _ROUTER_CAPABILITIES: Final = (
     "NET_ADMIN",  # bridge, VXLAN and TAP devices, forwarding entries, firewall

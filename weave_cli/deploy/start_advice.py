@@ -10,7 +10,7 @@ from typing import Final
 
 from weave_cli.base.errors import StoreError
 from weave_cli.base.fixes import Safe
-from weave_cli.deploy.host_config import HostConfig, read_config
+from weave_cli.deploy.config.host_config import HostConfig, read_config
 
 #: A plain `weave launch` may drop stored options and peers.
 RESUME: Final = Safe.RESUME.value

@@ -25,12 +25,13 @@ from weave_cli.base.password_file import split_passwords
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.secret_files import DATABASE_FILE, MEMBERS_FILE, SHARE_FILE
 from weave_cli.base.settings import Settings
-from weave_cli.deploy import own_containers, services, volumes
-from weave_cli.deploy.host_config import config_path, read_config
+from weave_cli.deploy import own_containers, volumes
+from weave_cli.deploy.config.host_config import config_path, read_config
 from weave_cli.deploy.managed_plugin import find_ours
-from weave_cli.deploy.service_units import SERVICE_STATE
+from weave_cli.deploy.systemd import services
+from weave_cli.deploy.systemd.service_units import SERVICE_STATE
 from weave_cli.engine import lookup
-from weave_cli.engine.client import Docker
+from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.managed_spec import SWARM_JOURNAL
 
 #: Suffixes of the copy's directory while it is written or deleted, and while the volume is incomplete.

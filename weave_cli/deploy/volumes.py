@@ -15,9 +15,9 @@ from typing import Any, Final
 from weave_cli.base.host_files import on_host, real_host_path
 from weave_cli.base.names import LABEL, PLUGIN_STATE, WAIT_PROGRAM, WAIT_VOLUME
 from weave_cli.base.secret_files import MEMBERS_FILE, NETWORK_FILE
-from weave_cli.deploy.host_config import list_config_files
+from weave_cli.deploy.config.host_config import list_config_files
 from weave_cli.deploy.own_containers import inspect_volume, read_volume_path
-from weave_cli.engine.client import Docker
+from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.managed_spec import SWARM_JOURNAL
 
 #: The state files of all releases, each with a pattern that occurs in it.

@@ -16,9 +16,9 @@ from weave_cli.base.busy_containers import collect_busy
 from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.tasks import in_thread
-from weave_cli.engine.client import Docker, open_docker
+from weave_cli.engine.connection.client import Docker, open_docker
+from weave_cli.engine.container_values import RunningContainer, read_running
 from weave_cli.engine.events import Event, EventStream
-from weave_cli.engine.facts import RunningContainer, read_running
 from weave_cli.engine.inspections import SHORT_WAIT_S, STAGGER_S
 from weave_cli.engine.lookup import inspect_when_unlocked
 

@@ -6,9 +6,9 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from weave_cli.base.names import ALL_DRIVERS
-from weave_cli.engine.client import Docker
+from weave_cli.engine.connection.client import Docker
+from weave_cli.engine.container_values import SHORT_ID_LENGTH, STOPPED_STATUSES, read_endpoints, read_row_name
 from weave_cli.engine.docker_network import DockerNetwork, decode_network
-from weave_cli.engine.facts import SHORT_ID_LENGTH, STOPPED_STATUSES, read_endpoints, read_row_name
 from weave_cli.engine.lookup import inspect_network, list_container_rows, list_network_rows, list_newest_rows
 from weave_cli.engine.network_references import read_by_name
 

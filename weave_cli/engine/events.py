@@ -11,7 +11,7 @@ import urllib3
 from docker.errors import StreamParseError
 
 from weave_cli.base.errors import DockerError
-from weave_cli.engine.client import Docker, docker_errors
+from weave_cli.engine.connection.client import Docker, docker_errors
 
 #: Container events after which its health may differ.
 HEALTH_ACTIONS: Final = ("health_status", "pause", "unpause", "kill")

@@ -14,7 +14,8 @@ from weave_cli.base.errors import DockerError
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, LABEL
 from weave_cli.base.settings import is_older
 from weave_cli.engine import lookup, networks
-from weave_cli.engine.client import Docker, docker_errors, read_engine_facts
+from weave_cli.engine.connection.client import Docker, docker_errors, read_engine_facts
+from weave_cli.engine.connection.sdk import send_request
 from weave_cli.engine.gateway_settings import (
     IPV6_OPTION,
     Creator,
@@ -25,7 +26,6 @@ from weave_cli.engine.gateway_settings import (
     list_differences,
     read_options,
 )
-from weave_cli.engine.sdk import send_request
 
 #: Unique local (RFC 4193), and masqueraded, so all hosts can share it. Docker before 27 does not pick one.
 SUBNET6: Final = "fd77:6561:7665:6777::/64"

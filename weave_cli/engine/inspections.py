@@ -14,7 +14,7 @@ from threading import Thread
 from typing import Any, Final, NamedTuple
 
 from weave_cli.base.clock import read_steady
-from weave_cli.engine.errors import QueryError
+from weave_cli.engine.connection.errors import QueryError
 
 #: The next container is inspected after this time, even if the previous one has not responded.
 STAGGER_S: Final = 0.015

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from weave_cli.engine.client import Docker
-from weave_cli.engine.facts import SHORT_ID_LENGTH, Facts, read_row_name
+from weave_cli.engine.connection.client import Docker
+from weave_cli.engine.container_values import SHORT_ID_LENGTH, Facts, read_row_name
 from weave_cli.engine.lookup import list_container_rows, list_network_rows
 from weave_cli.engine.network_references import list_joined
 

@@ -5,7 +5,13 @@ from __future__ import annotations
 import re
 from datetime import UTC, datetime
 
-from weave_cli.engine.facts import Facts, RunningContainer, is_wrapper, read_endpoints, read_row_name
+from weave_cli.engine.container_values import (
+    Facts,
+    RunningContainer,
+    is_wrapper,
+    read_endpoints,
+    read_row_name,
+)
 
 
 def read_listed(row: Facts) -> RunningContainer:

@@ -22,9 +22,10 @@ from weave_cli.base.busy_containers import note_busy
 from weave_cli.base.errors import DockerError
 from weave_cli.base.names import SWARM_DRIVER
 from weave_cli.base.settings import Settings
-from weave_cli.engine.client import Docker, docker_api
-from weave_cli.engine.errors import QueryError, UnexpectedResponseError
-from weave_cli.engine.facts import (
+from weave_cli.engine.connection.client import Docker, docker_api
+from weave_cli.engine.connection.errors import QueryError, UnexpectedResponseError
+from weave_cli.engine.connection.sdk import send_request
+from weave_cli.engine.container_values import (
     SHORT_ID_LENGTH,
     Facts,
     OurContainer,
@@ -38,7 +39,6 @@ from weave_cli.engine.facts import (
 )
 from weave_cli.engine.inspections import BUSY_AFTER_S, inspect_each
 from weave_cli.engine.managed_spec import ManagedPlugin, read_managed
-from weave_cli.engine.sdk import send_request
 
 log = logging.getLogger(__name__)
 

@@ -9,7 +9,7 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
-from weave_cli.engine.facts import Facts, read_networks
+from weave_cli.engine.container_values import Facts, read_networks
 
 _ID_PREFIX: Final = re.compile("[0-9a-f]{1,64}")
 

@@ -16,9 +16,9 @@ from docker.errors import NotFound
 
 from weave_cli.base.names import PLUGIN_DRIVERS, SWARM_DRIVER
 from weave_cli.engine import lookup
-from weave_cli.engine.client import Docker, docker_errors, ignoring_error
+from weave_cli.engine.connection.client import Docker, docker_errors, ignoring_error
+from weave_cli.engine.container_values import Facts, read_endpoints, read_row_name
 from weave_cli.engine.docker_network import DockerNetwork, decode_network, encode_network
-from weave_cli.engine.facts import Facts, read_endpoints, read_row_name
 from weave_cli.engine.lookup import list_container_rows, list_network_rows
 
 #: Docker has no error code for this case, only this text.

@@ -12,17 +12,18 @@ from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import HostError, WeaveError
 from weave_cli.base.interrupts import FINISHED, INCOMPLETE, Interrupted, undoing, uninterruptible
 from weave_cli.base.names import DEFAULT_RANGE
-from weave_cli.deploy import flags, services
-from weave_cli.deploy.config_recovery import find_config, use_stored_name
+from weave_cli.deploy.config import flags
+from weave_cli.deploy.config.host_config import list_ignored
+from weave_cli.deploy.config.launch_options import COMPONENTS, Component, LaunchOptions
+from weave_cli.deploy.config.recovery import find_config, use_stored_name
+from weave_cli.deploy.config.stored_limit import list_only_networks
 from weave_cli.deploy.host_changes import list_host_changes
-from weave_cli.deploy.host_config import list_ignored
 from weave_cli.deploy.host_state import HostState
-from weave_cli.deploy.launch_options import COMPONENTS, Component, LaunchOptions
 from weave_cli.deploy.observation import find_component
-from weave_cli.deploy.service_units import UNITS
-from weave_cli.deploy.stored_limit import list_only_networks
-from weave_cli.engine.docker_retry import DockerRetry
-from weave_cli.lifecycle import foreign, goals, interrupted_changes, notices, record
+from weave_cli.deploy.systemd import services
+from weave_cli.deploy.systemd.service_units import UNITS
+from weave_cli.engine.connection.docker_retry import DockerRetry
+from weave_cli.lifecycle import goals, interrupted_changes, notices, record, user_owned_notices
 from weave_cli.lifecycle.checks import daemons as checks
 from weave_cli.lifecycle.checks.proxy import find_proxy_obstacle
 from weave_cli.lifecycle.checks.releases import check_upgrade
@@ -207,7 +208,7 @@ def _check_goal(session: Session, state: HostState, goal: Goal) -> Goal:
             config = checks.check_daemon(
                 session.client, session.host, session.settings, session.reporter, name, config, state
             )
-    foreign.report_used(session, [name for name in created if not goal.is_service(name)])
+    user_owned_notices.report_used(session, [name for name in created if not goal.is_service(name)])
     return replace(goal, config=config)
 
 

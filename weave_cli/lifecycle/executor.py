@@ -8,8 +8,8 @@ from functools import partial
 
 from weave_cli.base.errors import HostError, WeaveError
 from weave_cli.base.interrupts import uninterruptible
-from weave_cli.deploy.host_config import HostConfig, read_config
-from weave_cli.engine.docker_retry import DockerRetry
+from weave_cli.deploy.config.host_config import HostConfig, read_config
+from weave_cli.engine.connection.docker_retry import DockerRetry
 from weave_cli.host.system.liveness import DAEMONS, remove_liveness_files
 from weave_cli.lifecycle.session import Session
 from weave_cli.lifecycle.steps import Step

@@ -6,10 +6,10 @@ from collections.abc import Iterable, Iterator
 
 from weave_cli.base.names import SWARM_DRIVER
 from weave_cli.base.plan import PlannedAction, removal
-from weave_cli.deploy import flags
+from weave_cli.deploy.config import flags
+from weave_cli.deploy.config.launch_options import COMPONENTS, Component
 from weave_cli.deploy.host_state import STAGED_SUFFIX, HostState, Instance, describe_network
-from weave_cli.deploy.launch_options import COMPONENTS, Component
-from weave_cli.deploy.service_units import UNITS
+from weave_cli.deploy.systemd.service_units import UNITS
 from weave_cli.lifecycle.operations import daemons, host, storage
 from weave_cli.lifecycle.operations.default_network import remove_old_network, update_network
 from weave_cli.lifecycle.operations.swarm_plugin import enable_managed_plugin

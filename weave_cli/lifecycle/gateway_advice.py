@@ -9,8 +9,8 @@ from weave_cli.base.docker_service import RESTART_COST, find_docker_service
 from weave_cli.base.fixes import Fix, advise, decide
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, MTU_OPTION
 from weave_cli.engine import gateway_network, lookup, networks
-from weave_cli.engine.client import Docker, read_engine_facts
-from weave_cli.engine.facts import Facts
+from weave_cli.engine.connection.client import Docker, read_engine_facts
+from weave_cli.engine.container_values import Facts
 from weave_cli.engine.gateway_settings import (
     BINDING_OPTION,
     ICC_OPTION,
@@ -25,8 +25,8 @@ from weave_cli.engine.gateway_settings import (
     parse_mtu,
     read_options,
 )
-from weave_cli.engine.reconnection import prepare_reconnect
-from weave_cli.engine.restart_advice import advise_on_change, advise_on_waiting
+from weave_cli.engine.restarts.reconnection import prepare_reconnect
+from weave_cli.engine.restarts.restart_advice import advise_on_change, advise_on_waiting
 
 _SWARM_TASK_LABEL: Final = "com.docker.swarm.task.id"
 #: Networks of these drivers have their own way out, or none.

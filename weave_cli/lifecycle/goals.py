@@ -11,8 +11,12 @@ from weave_cli.base.escaping import quote_word
 from weave_cli.base.host_port import move_port
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
-from weave_cli.deploy import flags
-from weave_cli.deploy.config_values import (
+from weave_cli.deploy.config import flags
+from weave_cli.deploy.config.extra_options import parse_extra_options
+from weave_cli.deploy.config.host_config import CONFIG_FILE, HostConfig
+from weave_cli.deploy.config.launch_options import COMPONENTS, Component, LaunchOptions
+from weave_cli.deploy.config.stored_limit import list_only_networks
+from weave_cli.deploy.config.values import (
     DOCKER_ARGS,
     MESH_WIDE,
     PERMANENT,
@@ -26,14 +30,10 @@ from weave_cli.deploy.config_values import (
     list_changed,
     select_values,
 )
-from weave_cli.deploy.extra_options import parse_extra_options
-from weave_cli.deploy.host_config import CONFIG_FILE, HostConfig
 from weave_cli.deploy.host_state import PASSWORD, HostState, Instance
-from weave_cli.deploy.launch_options import COMPONENTS, Component, LaunchOptions
 from weave_cli.deploy.own_containers import AlreadyRunningError, RestartingError
-from weave_cli.deploy.service_units import UNITS
 from weave_cli.deploy.start_advice import FIRST_LAUNCH, advise_on_start, can_resume
-from weave_cli.deploy.stored_limit import list_only_networks
+from weave_cli.deploy.systemd.service_units import UNITS
 from weave_cli.lifecycle.checks.router import check_peers
 from weave_cli.lifecycle.membership.enrolment import TURN_ENCRYPTION_OFF, Enrolment
 from weave_cli.lifecycle.transaction import Goal, Transaction

@@ -7,7 +7,7 @@ from typing import NamedTuple
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.fixes import Fix, advise, decide
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
-from weave_cli.engine.facts import Facts
+from weave_cli.engine.container_values import Facts
 from weave_cli.engine.gateway_settings import is_isolated_by_docker
 from weave_cli.host.firewall.gateway_isolation import can_isolate, filters_all_bridges
 from weave_cli.host.firewall.guest_bridges import list_blocked_bridges

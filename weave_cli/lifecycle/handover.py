@@ -13,8 +13,8 @@ from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError, WeaveError
 from weave_cli.base.json_values import Json, JsonError
 from weave_cli.base.plan import PlannedAction
-from weave_cli.deploy import flags
-from weave_cli.deploy.host_config import read_config
+from weave_cli.deploy.config import flags
+from weave_cli.deploy.config.host_config import read_config
 from weave_cli.deploy.state_files import backup_path, find_state_directory, read_column
 from weave_cli.host.system.own_addresses import is_own_address
 from weave_cli.lifecycle.session import Session

@@ -10,8 +10,9 @@ import os
 from weave_cli.attach.bridge import accept_bridges
 from weave_cli.base.host_files import on_host
 from weave_cli.base.reporter import Reporter
-from weave_cli.deploy import plugin_fallback, services
-from weave_cli.deploy.host_config import CONFIG_FILE
+from weave_cli.deploy import plugin_fallback
+from weave_cli.deploy.config.host_config import CONFIG_FILE
+from weave_cli.deploy.systemd import services
 from weave_cli.host.firewall import firewalld
 from weave_cli.host.system import network_managers, own_files, run_directory
 from weave_cli.host.system.discovery_directory import prepare_discovery_directory

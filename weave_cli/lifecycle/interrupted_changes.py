@@ -11,12 +11,12 @@ from dataclasses import replace
 
 from weave_cli.base.errors import StoreError, WeaveError
 from weave_cli.base.secret_files import DamagedFileError
-from weave_cli.deploy import recovery_job
-from weave_cli.deploy.config_recovery import find_config
-from weave_cli.deploy.host_config import HostConfig
+from weave_cli.deploy.config.host_config import HostConfig
+from weave_cli.deploy.config.launch_options import COMPONENTS, LaunchOptions
+from weave_cli.deploy.config.recovery import find_config
+from weave_cli.deploy.helper import recovery_job
+from weave_cli.deploy.helper.mount_probe import remove_lost_probes
 from weave_cli.deploy.host_state import HostState
-from weave_cli.deploy.launch_options import COMPONENTS, LaunchOptions
-from weave_cli.deploy.mount_probe import remove_lost_probes
 from weave_cli.deploy.observation import observe_processes
 from weave_cli.lifecycle import record
 from weave_cli.lifecycle.executor import execute

@@ -20,11 +20,12 @@ from weave_cli.attach.router_restore import registering_addresses
 from weave_cli.base.plan import PlannedAction
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import read_settings
-from weave_cli.deploy import address_pools, plugin_fallback, plugin_sockets, services
-from weave_cli.deploy.boot_guard import update_boot_guard
+from weave_cli.deploy import address_pools, plugin_fallback, plugin_sockets
 from weave_cli.deploy.image.builder import ensure_image
 from weave_cli.deploy.proxy_beacon import find_proxy
-from weave_cli.engine.client import Docker
+from weave_cli.deploy.systemd import services
+from weave_cli.deploy.systemd.boot_guard import update_boot_guard
+from weave_cli.engine.connection.client import Docker
 from weave_cli.host.devices.bridge import read_bridge
 from weave_cli.host.network import list_our_devices
 from weave_cli.host.system.run_directory import prepare_run_directory

@@ -11,15 +11,15 @@ from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError
 from weave_cli.base.plan import PlannedAction
 from weave_cli.base.reporter import Reporter
-from weave_cli.deploy import flags
-from weave_cli.deploy.config_values import (
+from weave_cli.deploy.config import flags
+from weave_cli.deploy.config.host_config import HostConfig
+from weave_cli.deploy.config.values import (
     PROTECTIONS,
     collect_values,
     expand_values,
     format_values,
     list_changed,
 )
-from weave_cli.deploy.host_config import HostConfig
 from weave_cli.deploy.host_state import PASSWORD, HostState, Instance
 from weave_cli.deploy.state_files import find_state_directory, has_state
 from weave_cli.lifecycle.goals import LaunchRequest

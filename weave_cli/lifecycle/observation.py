@@ -12,16 +12,16 @@ from weave_cli.base.names import BRIDGE, WAIT_VOLUME, image_name
 from weave_cli.base.settings import Settings
 from weave_cli.deploy import own_containers
 from weave_cli.deploy.builds import is_outdated
-from weave_cli.deploy.host_config import HostConfig
+from weave_cli.deploy.config.host_config import HostConfig
+from weave_cli.deploy.config.launch_options import COMPONENTS, Component
+from weave_cli.deploy.helper.resume_container import list_resumers
 from weave_cli.deploy.host_state import HostState, Instance
 from weave_cli.deploy.image.builder import find_image, list_outdated_images
-from weave_cli.deploy.launch_options import COMPONENTS, Component
 from weave_cli.deploy.managed_plugin import find_ours
 from weave_cli.deploy.observation import map_instances, observe_daemons, read_default_networks
-from weave_cli.deploy.resumer import list_resumers
 from weave_cli.deploy.state_files import find_state_directory
 from weave_cli.engine import lookup
-from weave_cli.engine.client import Docker
+from weave_cli.engine.connection.client import Docker
 
 
 def observe(

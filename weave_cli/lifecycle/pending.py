@@ -9,12 +9,13 @@ from weave_cli.base.errors import UsageError
 from weave_cli.base.escaping import quote_word
 from weave_cli.base.fixes import Fix, Safe, advise, decide, paste
 from weave_cli.base.settings import Settings, host_root
-from weave_cli.deploy import recovery_job, services
-from weave_cli.deploy.config_recovery import find_config, use_stored_name
-from weave_cli.deploy.host_config import HostConfig, list_ignored
+from weave_cli.deploy.config.host_config import HostConfig, list_ignored
+from weave_cli.deploy.config.recovery import find_config, use_stored_name
+from weave_cli.deploy.helper import recovery_job
 from weave_cli.deploy.host_state import DefaultNetwork, NetworkSpec, Pending, describe_network, list_pending
 from weave_cli.deploy.observation import observe_daemons, read_default_networks
-from weave_cli.engine.client import Docker
+from weave_cli.deploy.systemd import services
+from weave_cli.engine.connection.client import Docker
 from weave_cli.lifecycle import record
 
 
@@ -64,7 +65,9 @@ def _advise_on_network(client: Docker, name: str, network: DefaultNetwork, wante
             f" with --network={quote_word(name)}, which deletes their files. Then run 'weave relaunch'."
         )
     if network.spec.subnet == wanted.subnet:
-        from weave_cli.engine.restart_advice import advise_on_change  # `weave status` rarely needs it
+        from weave_cli.engine.restarts.restart_advice import (
+            advise_on_change,  # `weave status` rarely needs it
+        )
 
         cost = f"This recreates network {name}"
         return advise_on_change(client, network.running, "weave relaunch", cost=cost, networks=[name])

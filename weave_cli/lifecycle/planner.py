@@ -10,11 +10,11 @@ from typing import NamedTuple
 
 from weave_cli.base.names import SWARM_DRIVER, image_name
 from weave_cli.base.plan import PlannedAction, removal
-from weave_cli.deploy.config_values import Section, format_values, list_changed
+from weave_cli.deploy.config.launch_options import COMPONENTS, Component
+from weave_cli.deploy.config.values import Section, format_values, list_changed
 from weave_cli.deploy.host_state import PASSWORD, STAGED_SUFFIX, HostState
-from weave_cli.deploy.launch_options import COMPONENTS, Component
 from weave_cli.deploy.own_containers import NO_RESTART
-from weave_cli.deploy.service_units import SERVICE_STATE, UNITS
+from weave_cli.deploy.systemd.service_units import SERVICE_STATE, UNITS
 from weave_cli.host.system.systemd import UNITS as UNIT_DIRECTORY
 from weave_cli.lifecycle.finish import list_superseded, plan_cleanup, plan_promotion
 from weave_cli.lifecycle.operations import daemons, host, storage

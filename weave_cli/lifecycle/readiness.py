@@ -9,8 +9,8 @@ from typing import Final
 from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError, RouterError
-from weave_cli.deploy.host_config import HostConfig, read_config
-from weave_cli.deploy.launch_options import Component
+from weave_cli.deploy.config.host_config import HostConfig, read_config
+from weave_cli.deploy.config.launch_options import Component
 from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.lifecycle.session import Session
 from weave_cli.router_api.network_calls import list_host_copies

@@ -17,7 +17,7 @@ from weave_cli.base.directories import make_directory
 from weave_cli.base.errors import StoreError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.secret_files import DamagedFileError, describe_damage, read_secret_file, write_secret_file
-from weave_cli.deploy.host_config import config_path, format_config, parse_config, replace_config
+from weave_cli.deploy.config.host_config import config_path, format_config, parse_config, replace_config
 from weave_cli.lifecycle.transaction import Goal, Phase, Snapshot, Transaction
 
 _FORMAT: Final = 1

@@ -15,12 +15,14 @@ from weave_cli.base.plan import PlannedAction, removal, removals
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.secret_files import MEMBERS_FILE, NETWORK_FILE
 from weave_cli.base.settings import Settings
-from weave_cli.deploy import own_containers, recovery_job, services, volumes
-from weave_cli.deploy.config_recovery import find_config, load_config
-from weave_cli.deploy.host_config import config_path, list_config_files, remove_config, write_config
+from weave_cli.deploy import own_containers, volumes
+from weave_cli.deploy.config.host_config import config_path, list_config_files, remove_config, write_config
+from weave_cli.deploy.config.recovery import find_config, load_config
+from weave_cli.deploy.config.stored_limit import list_only_networks, read_only_networks
+from weave_cli.deploy.helper import recovery_job
+from weave_cli.deploy.helper.resume_container import list_resumers
 from weave_cli.deploy.host_state import STAGED_SUFFIX, HostState
 from weave_cli.deploy.image.builder import list_outdated_images, remove_outdated_images
-from weave_cli.deploy.resumer import list_resumers
 from weave_cli.deploy.state_files import (
     backup_path,
     clear_state,
@@ -31,14 +33,13 @@ from weave_cli.deploy.state_files import (
     save_state,
     using_state,
 )
-from weave_cli.deploy.stored_limit import list_only_networks, read_only_networks
+from weave_cli.deploy.systemd import services
 from weave_cli.engine import lookup, networks
-from weave_cli.engine.client import Docker
-from weave_cli.engine.docker_retry import DockerRetry
-from weave_cli.engine.facts import OurContainer, RunningContainer, read_row_name
+from weave_cli.engine.connection.client import Docker
+from weave_cli.engine.connection.docker_retry import DockerRetry
+from weave_cli.engine.container_values import OurContainer, RunningContainer, read_row_name
 from weave_cli.host.devices.guest import find_guest_ports, read_guest
 from weave_cli.host.system.discovery_directory import list_discovery_directory, remove_discovery_directory
-from weave_cli.lifecycle.foreign import report_left_alone
 from weave_cli.lifecycle.handover import (
     ADVICE_FOR_COPIES,
     Handover,
@@ -56,6 +57,7 @@ from weave_cli.lifecycle.operations.swarm_plugin import (
 from weave_cli.lifecycle.session import Session
 from weave_cli.lifecycle.steps import Step
 from weave_cli.lifecycle.stop import plan_removal, warn_about_proxied
+from weave_cli.lifecycle.user_owned_notices import report_left_alone
 from weave_cli.net.join_advice import describe_removal
 from weave_cli.net.only_networks import format_option
 from weave_cli.router_api.discovery_settings import migrate_settings

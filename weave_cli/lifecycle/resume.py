@@ -1,13 +1,13 @@
-"""What `docker start weave` does after `weave stop`: see deploy/resumer.py."""
+"""What `docker start weave` does after `weave stop`: see deploy/helper/resume_container.py."""
 
 from __future__ import annotations
 
 from weave_cli.base.interrupts import undone_by
 from weave_cli.base.lock import host_lock
+from weave_cli.deploy.config.launch_options import LaunchOptions
 from weave_cli.deploy.container_copies import ContainerCopy, find_copied_image, start_copy
-from weave_cli.deploy.launch_options import LaunchOptions
+from weave_cli.deploy.helper.resume_container import ACTIVE_SUFFIX, read_record
 from weave_cli.deploy.own_containers import remove_container
-from weave_cli.deploy.resumer import ACTIVE_SUFFIX, read_record
 from weave_cli.deploy.state_files import using_state
 from weave_cli.engine import lookup
 from weave_cli.lifecycle.change import prepare_relaunch

@@ -10,11 +10,11 @@ from collections.abc import Iterator
 
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.settings import is_older
-from weave_cli.deploy.config_values import list_changed
+from weave_cli.deploy.config.launch_options import COMPONENTS, Component
+from weave_cli.deploy.config.values import list_changed
+from weave_cli.deploy.helper.resume_container import ACTIVE_SUFFIX
 from weave_cli.deploy.host_state import HostState, Instance
-from weave_cli.deploy.launch_options import COMPONENTS, Component
-from weave_cli.deploy.resumer import ACTIVE_SUFFIX
-from weave_cli.deploy.service_units import UNITS
+from weave_cli.deploy.systemd.service_units import UNITS
 from weave_cli.lifecycle.finish import plan_start
 from weave_cli.lifecycle.operations import daemons, host, storage
 from weave_cli.lifecycle.operations.default_network import remove_old_network

@@ -9,9 +9,9 @@ from dataclasses import dataclass, field
 from weave_cli.base.errors import WeaveError
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
-from weave_cli.deploy.host_config import HostConfig
-from weave_cli.deploy.launch_options import COMPONENTS, Component
-from weave_cli.engine.client import Docker
+from weave_cli.deploy.config.host_config import HostConfig
+from weave_cli.deploy.config.launch_options import COMPONENTS, Component
+from weave_cli.engine.connection.client import Docker
 from weave_cli.lifecycle.local_host import Host
 from weave_cli.lifecycle.membership.enrolment import Enrolment
 

@@ -15,18 +15,18 @@ from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError, WeaveError
 from weave_cli.base.names import PROXY_CONTAINER, TAP_DEVICE, WAIT_TIMEOUT_S, image_name
 from weave_cli.base.plan import PlannedAction, removal, removals
-from weave_cli.deploy import recovery_job
 from weave_cli.deploy.builds import is_outdated
-from weave_cli.deploy.config_recovery import add_daemons, find_config, load_config
+from weave_cli.deploy.config.host_config import HostConfig, write_config
+from weave_cli.deploy.config.launch_options import Component
+from weave_cli.deploy.config.recovery import add_daemons, find_config, load_config
 from weave_cli.deploy.container_copies import ContainerCopy, copy_container
-from weave_cli.deploy.host_config import HostConfig, write_config
+from weave_cli.deploy.helper import recovery_job
+from weave_cli.deploy.helper.resume_container import create_resumer, stop_resumers
 from weave_cli.deploy.host_state import HostState
 from weave_cli.deploy.image.builder import find_image
-from weave_cli.deploy.launch_options import Component
 from weave_cli.deploy.observation import describe_foreign, find_component, observe_processes
-from weave_cli.deploy.resumer import create_resumer, stop_resumers
 from weave_cli.engine import lookup, networks
-from weave_cli.engine.facts import OurContainer
+from weave_cli.engine.container_values import OurContainer
 from weave_cli.engine.networks import WeaveNetwork
 from weave_cli.lifecycle.executor import execute
 from weave_cli.lifecycle.operations import daemons, storage

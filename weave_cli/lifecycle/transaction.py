@@ -18,11 +18,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 
-from weave_cli.deploy.config_values import DOCKER_ARGS, Section, Values, select_values
-from weave_cli.deploy.host_config import HostConfig
+from weave_cli.deploy.config.host_config import HostConfig
+from weave_cli.deploy.config.launch_options import COMPONENTS, Component
+from weave_cli.deploy.config.values import DOCKER_ARGS, Section, Values, select_values
 from weave_cli.deploy.host_state import HostState
-from weave_cli.deploy.launch_options import COMPONENTS, Component
-from weave_cli.deploy.service_units import ROUTER_UNIT, UNITS
+from weave_cli.deploy.systemd.service_units import ROUTER_UNIT, UNITS
 
 
 class Phase(Enum):

@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
-from weave_cli.deploy.config_recovery import find_config, use_stored_name
-from weave_cli.deploy.config_values import list_changed
-from weave_cli.deploy.host_config import HostConfig
+from weave_cli.deploy.config.host_config import HostConfig
+from weave_cli.deploy.config.launch_options import COMPONENTS, Component
+from weave_cli.deploy.config.recovery import find_config, use_stored_name
+from weave_cli.deploy.config.values import list_changed
 from weave_cli.deploy.host_state import HostState
-from weave_cli.deploy.launch_options import COMPONENTS, Component
 from weave_cli.lifecycle.checks.daemons import describe_daemon
 from weave_cli.lifecycle.observation import observe
 from weave_cli.lifecycle.operations import daemons

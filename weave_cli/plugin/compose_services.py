@@ -6,8 +6,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping
 
 from weave_cli.attach.records import list_name_scopes, read_project
-from weave_cli.engine.client import Docker
-from weave_cli.engine.facts import Facts
+from weave_cli.engine.connection.client import Docker
+from weave_cli.engine.container_values import Facts
 from weave_cli.engine.lookup import list_container_rows, list_network_rows
 from weave_cli.engine.network_references import read_by_name
 from weave_cli.router_api.compose_services import ComposeService

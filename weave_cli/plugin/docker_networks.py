@@ -17,11 +17,11 @@ from weave_cli.base.names import MESH_DRIVER, MULTICAST_OPTION
 from weave_cli.daemon.tasks import Tasks, in_thread
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_driver_networks
+from weave_cli.engine.connection.errors import QueryError
 from weave_cli.engine.docker_network import DockerNetwork
-from weave_cli.engine.errors import QueryError
 from weave_cli.engine.networks import create_network, remove_network
-from weave_cli.engine.reconnection import list_disconnected, list_stranded
-from weave_cli.engine.recreated_networks import Outcome, restore_containers
+from weave_cli.engine.restarts.reconnection import list_disconnected, list_stranded
+from weave_cli.engine.restarts.recreated_networks import Outcome, restore_containers
 from weave_cli.router_api.aio import AsyncRouterClient
 
 log = logging.getLogger(__name__)

@@ -28,11 +28,10 @@ from weave_cli.deploy.gateway_isolator import should_isolate
 from weave_cli.deploy.new_gateway import create_new_gateway, leave_mesh_subnets, list_subnets, overlaps
 from weave_cli.engine import gateway_network
 from weave_cli.engine.async_client import AsyncDockerClient
-from weave_cli.engine.client import Docker, read_engine_facts
-from weave_cli.engine.errors import QueryError
+from weave_cli.engine.connection.client import Docker, read_engine_facts
+from weave_cli.engine.connection.errors import QueryError
+from weave_cli.engine.container_values import Facts
 from weave_cli.engine.events import Event, NetworkEvent
-from weave_cli.engine.facts import Facts
-from weave_cli.engine.failed_starts import STARTS_LATER
 from weave_cli.engine.gateway_settings import (
     NAME_OPTION,
     Creator,
@@ -42,6 +41,7 @@ from weave_cli.engine.gateway_settings import (
     list_differences,
     read_options,
 )
+from weave_cli.engine.restarts.failed_starts import STARTS_LATER
 from weave_cli.host.changes import open_firewall_events, receive_firewall_change, receive_pending
 from weave_cli.host.firewall.gateway_isolation import ensure_isolation, remove_isolation
 from weave_cli.host.netlink.links import find_link

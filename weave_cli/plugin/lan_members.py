@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import DockerError, StoreError
 from weave_cli.engine.async_client import AsyncDockerClient
-from weave_cli.engine.client import Docker
+from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.events import Event
 from weave_cli.engine.lan_networks import map_multicast_lan_members
 from weave_cli.engine.lookup import inspect_network

@@ -19,9 +19,9 @@ from weave_cli.attach.addresses.table import AddressTable
 from weave_cli.base.errors import DockerError, UsageError
 from weave_cli.base.names import host_link
 from weave_cli.engine.async_client import AsyncDockerClient
-from weave_cli.engine.client import Docker
+from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.lookup import list_running
-from weave_cli.engine.reconnection import (
+from weave_cli.engine.restarts.reconnection import (
     DisconnectedContainer,
     finish_reconnect,
     prepare_reconnect,

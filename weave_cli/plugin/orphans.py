@@ -21,8 +21,8 @@ from weave_cli.base.names import host_link
 from weave_cli.daemon.tasks import wait_for_event
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_driver_networks, list_networks_using, read_resources_in_use
+from weave_cli.engine.container_values import read_endpoints
 from weave_cli.engine.docker_network import DockerNetwork
-from weave_cli.engine.facts import read_endpoints
 from weave_cli.engine.lookup import list_container_rows
 from weave_cli.net.addresses import parse_address6, parse_cidr
 from weave_cli.net.network_config import default_config, parse_config

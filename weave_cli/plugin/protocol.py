@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.base.json_values import Json, JsonError
 from weave_cli.base.names import guest_link
-from weave_cli.engine.facts import INTERFACE_NAME_OPTION, MAC_OPTION
+from weave_cli.engine.container_values import INTERFACE_NAME_OPTION, MAC_OPTION
 from weave_cli.net.addresses import (
     Cidr,
     Cidr6,

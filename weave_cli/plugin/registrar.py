@@ -19,10 +19,10 @@ from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.base.errors import StoreError
 from weave_cli.base.names import HOST_LINK_PREFIX, host_link
 from weave_cli.engine.async_client import AsyncDockerClient, Inspection
-from weave_cli.engine.client import Docker
+from weave_cli.engine.connection.client import Docker
+from weave_cli.engine.container_values import NetworkEndpoint, RunningContainer
 from weave_cli.engine.docker_network import list_subnets
 from weave_cli.engine.events import Event, NetworkEvent
-from weave_cli.engine.facts import NetworkEndpoint, RunningContainer
 from weave_cli.engine.inspections import BUSY_AFTER_S
 from weave_cli.engine.lookup import list_network_rows
 from weave_cli.host.devices.container_links import read_peer_addresses

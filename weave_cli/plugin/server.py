@@ -27,7 +27,7 @@ from weave_cli.base.escaping import escape_line
 from weave_cli.base.json_values import Json, JsonError, JsonSyntaxError
 from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.unix_sockets import keep_socket
-from weave_cli.engine.plugin_handshake import IS_STOPPING, Handshake
+from weave_cli.engine.restarts.plugin_handshake import IS_STOPPING, Handshake
 from weave_cli.plugin.listener import BACKLOG, DriverSocket, listen
 from weave_cli.plugin.protocol import BadRequestError
 

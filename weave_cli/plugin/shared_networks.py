@@ -17,9 +17,9 @@ from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import Attachment, list_attachments, list_driver_networks
 from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.engine.events import Event, NetworkEvent
-from weave_cli.engine.failed_starts import OUTDATED_NETWORK
 from weave_cli.engine.networks import create_network, remove_network
-from weave_cli.engine.reconnection import list_missed_networks
+from weave_cli.engine.restarts.failed_starts import OUTDATED_NETWORK
+from weave_cli.engine.restarts.reconnection import list_missed_networks
 from weave_cli.host.netlink.ip_sockets import has_ipv6
 from weave_cli.net.container_isolation import isolates_containers
 from weave_cli.net.roles import Role, read_role

@@ -30,8 +30,8 @@ from weave_cli.base.names import HOST_LINK_PREFIX, HOST_PROC_MOUNT, guest_link, 
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.tasks import in_thread
 from weave_cli.engine.async_client import AsyncDockerClient
-from weave_cli.engine.client import docker_api
-from weave_cli.engine.errors import QueryError
+from weave_cli.engine.connection.client import docker_api
+from weave_cli.engine.connection.errors import QueryError
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.stopping_containers import QUIET_S
 

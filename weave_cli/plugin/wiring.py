@@ -29,10 +29,10 @@ from weave_cli.daemon.plugin_options import PluginOptions
 from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import Tasks, cancel
 from weave_cli.engine.async_client import AsyncDockerClient
-from weave_cli.engine.client import read_engine_facts
+from weave_cli.engine.connection.client import read_engine_facts
 from weave_cli.engine.events import Event
-from weave_cli.engine.failed_starts import WAS_RESTARTED
-from weave_cli.engine.plugin_handshake import ACTIVATE
+from weave_cli.engine.restarts.failed_starts import WAS_RESTARTED
+from weave_cli.engine.restarts.plugin_handshake import ACTIVATE
 from weave_cli.host.devices.bridge_addresses import list_addresses_or_warn
 from weave_cli.host.system.firewall_lock import keep_lock_shared
 from weave_cli.host.system.host_names import keep_copies_current

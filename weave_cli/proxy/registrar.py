@@ -12,8 +12,8 @@ from weave_cli.attach.registrar.registrar import Registrar
 from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.daemon.tasks import in_thread, wait_for_event
 from weave_cli.engine.async_client import AsyncDockerClient
+from weave_cli.engine.container_values import RunningContainer
 from weave_cli.engine.events import Event
-from weave_cli.engine.facts import RunningContainer
 from weave_cli.host.devices.guest import read_guest
 from weave_cli.router_api.aio import AsyncRouterClient
 

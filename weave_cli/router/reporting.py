@@ -23,7 +23,7 @@ from weave_cli.base.names import TAP_DEVICE, VXLAN_DEVICE, PeerName, format_peer
 from weave_cli.router.context import RouterContext
 from weave_cli.router.datapath.overlay_connections import OverlayConnections
 from weave_cli.router.datapath.subsystem import DataPathSubsystem
-from weave_cli.router.mesh.dial_schedule import TargetStatus
+from weave_cli.router.mesh.dialling.schedule import TargetStatus
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.peers.mesh_runner import MeshRunner
 from weave_cli.router.peers.subsystem import PeersSubsystem

@@ -29,8 +29,8 @@ from weave_cli.router_api.transport import CONNECT_TIMEOUT_S, find_control_socke
 P = ParamSpec("P")
 T = TypeVar("T")
 
-#: Appears in the error of `docker run`. Docker stores only the text, so engine/failed_starts.py matches its
-#: start. It names no launch, because the right one depends on what is stored.
+#: Appears in the error of `docker run`. Docker stores only the text, so engine/restarts/failed_starts.py
+#: matches its start. It names no launch, because the right one depends on what is stored.
 ROUTER_NOT_RUNNING: Final = "the weave router is not running; see 'weave status'"
 
 #: Limits only the time to connect: `send` limits the whole call.
@@ -108,7 +108,7 @@ class AsyncRouterClient:
                 response = await self._request(call)
         except aiohttp.ClientConnectorError as error:
             raise RouterUnreachableError(ROUTER_NOT_RUNNING) from error
-        # engine/failed_starts.py also matches the next two messages in the errors that Docker stores.
+        # engine/restarts/failed_starts.py also matches the next two messages in Docker's stored errors.
         except TimeoutError as error:
             raise RouterUnreachableError(
                 f"the router did not answer {call.method} {call.path} in time"

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from tests.lab.hosts import LabHost
-from tests.lab.shell import CommandError, Result
+from tests.lab.harness.hosts import LabHost
+from tests.lab.harness.shell import CommandError, Result
 
 #: What Python, the command line, the plugin, the proxy and a Go program print for one.
 _CRASH: Final = re.compile(

@@ -12,9 +12,9 @@ from tests.advice import accepted
 from tests.lab.addresses.consistency import Endpoint, Host
 from tests.lab.addresses.crashes import attempt
 from tests.lab.addresses.random_steps import Step
-from tests.lab.checks import until
-from tests.lab.hosts import LabHost
-from tests.lab.operations import report
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import report
 from tests.placements import Placement, PlacementHistory
 from weave_cli.base.fixes import RUN
 from weave_cli.router_api.report.address_conflicts import list_yielding

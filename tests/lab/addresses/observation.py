@@ -24,7 +24,7 @@ from tests.lab.addresses.consistency import (
     RingPart,
     list_maybe_kept,
 )
-from tests.lab.hosts import LabHost
+from tests.lab.harness.hosts import LabHost
 from tests.placements import Placement
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import resolve_plugin_socket

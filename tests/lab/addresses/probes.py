@@ -15,9 +15,9 @@ from contextlib import ExitStack, suppress
 from functools import partial
 from typing import Final, NamedTuple, TypeVar
 
-from tests.lab.hosts import LabHost
-from tests.lab.queries import ask_router
-from tests.lab.shell import CommandError
+from tests.lab.harness.hosts import LabHost
+from tests.lab.harness.shell import CommandError
+from tests.lab.helpers.queries import ask_router
 from weave_cli.base.errors import HostError
 from weave_cli.host.devices.fdb import NDA_DST, NDA_LLADDR
 from weave_cli.host.netlink.links import dump_addresses, dump_links, pack_mac

@@ -36,16 +36,16 @@ from tests.lab.addresses.restarts import (
     list_expired,
     list_started_together,
 )
-from tests.lab.box import BoxError
-from tests.lab.checks import until
-from tests.lab.copies import copy_host
-from tests.lab.fault_points import plugin_hooks
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.leftovers import state_of
-from tests.lab.operations import at_once, networks, report, wait_for_connections
-from tests.lab.recreate import RECREATE
-from tests.lab.shell import CommandError
-from tests.lab.stored_config import LOSE_VOLUME, LOSE_VOLUME_ONLY
+from tests.lab.harness.box import BoxError
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.harness.shell import CommandError
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.copies import copy_host
+from tests.lab.helpers.fault_points import plugin_hooks
+from tests.lab.helpers.leftovers import state_of
+from tests.lab.helpers.operations import at_once, networks, report, wait_for_connections
+from tests.lab.helpers.stored_config import LOSE_VOLUME, LOSE_VOLUME_ONLY
+from tests.lab.programs.recreate import RECREATE
 from tests.placements import Placement
 
 #: The plugin reconciles every 12 s instead of every minute. That is also how long it waits before it removes

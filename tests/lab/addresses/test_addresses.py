@@ -4,9 +4,9 @@ from functools import partial
 
 import pytest
 
-from tests.lab.checks import assert_refused, until, wait_for_ping
+from tests.lab.helpers.checks import assert_refused, until, wait_for_ping
+from tests.lab.helpers.operations import address, at_once, names, report, start, wait_for_connections
 from tests.lab.networks.shared import run_on
-from tests.lab.operations import address, at_once, names, report, start, wait_for_connections
 
 _CREATE = "docker network create --ipam-driver weavemesh"
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from tests.lab.checks import resolves, until, wait_for_ping
-from tests.lab.hosts import LabHost
-from tests.lab.operations import list_problems, start, wait_for_connections
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import resolves, until, wait_for_ping
+from tests.lab.helpers.operations import list_problems, start, wait_for_connections
 
 
 def wait_for_name(host: LabHost, name: str, address: str) -> None:

@@ -7,10 +7,10 @@ import re
 
 import pytest
 
-from tests.lab.checks import until, wait_for_ping
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.leftovers import owned
-from tests.lab.operations import (
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.leftovers import owned
+from tests.lab.helpers.operations import (
     address,
     list_problems,
     names,

@@ -5,10 +5,17 @@ from functools import partial
 
 import pytest
 
-from tests.lab.checks import until, wait_for_ping
 from tests.lab.compose import compose_plugin
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.operations import (
+    address,
+    at_once,
+    list_problems,
+    networks,
+    report,
+    wait_for_connections,
+)
 from tests.lab.networks.shared import run_on
-from tests.lab.operations import address, at_once, list_problems, networks, report, wait_for_connections
 
 _SERVE = "docker run -d --init --name db --restart=always --net=shop busybox nc -ll -p 7000 -e echo hello"
 #: It would be in the first reserve that the founder grants, if it had not been used as a fixed address.

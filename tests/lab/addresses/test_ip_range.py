@@ -5,9 +5,9 @@ from ipaddress import ip_address, ip_interface, ip_network
 
 import pytest
 
-from tests.lab.checks import assert_refused, until, wait_for_ping
+from tests.lab.helpers.checks import assert_refused, until, wait_for_ping
+from tests.lab.helpers.operations import report
 from tests.lab.networks.shared import run_on
-from tests.lab.operations import report
 
 
 def inspect(host, name):

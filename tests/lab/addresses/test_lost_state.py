@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from tests.lab.checks import until
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.operations import address, launch_joined, list_problems, start, wait_for_connections
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import address, launch_joined, list_problems, start, wait_for_connections
 
 _IN_VOLUME = "cd $(docker volume inspect -f '{{.Mountpoint}}' weavedb) && "
 

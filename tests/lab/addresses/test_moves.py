@@ -4,11 +4,11 @@ from ipaddress import ip_network
 
 import pytest
 
-from tests.lab.checks import until, wait_for_ping
-from tests.lab.dns_client import a, ask
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.operations import report
+from tests.lab.helpers.queries import ask_router, enter, find_pid
 from tests.lab.networks.shared import run_on
-from tests.lab.operations import report
-from tests.lab.queries import ask_router, enter, find_pid
+from tests.lab.programs.dns_client import a, ask
 
 #: The client then never checks an ARP entry, so only an announcement can correct it.
 _KEEP_ARP_ENTRIES = "sysctl -w net.ipv4.neigh.ethwe0.base_reachable_time_ms=3600000"

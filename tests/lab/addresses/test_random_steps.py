@@ -13,9 +13,9 @@ import pytest
 from tests.lab.addresses.consistency import find_faults
 from tests.lab.addresses.random_steps import REPLACEMENT, Chooser, format_rounds, parse_rounds
 from tests.lab.addresses.step_runner import Runner
-from tests.lab.checks import until
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import address, names
 from tests.lab.networks.shared import run_on
-from tests.lab.operations import address, names
 
 #: The number of steps without `--minutes`.
 _SHORT_RUN = 40

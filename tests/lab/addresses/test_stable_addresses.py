@@ -5,12 +5,12 @@ from functools import partial
 
 import pytest
 
-from tests.lab.checks import until, wait_for_ping
 from tests.lab.compose import compose_plugin
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.operations import address, at_once, launch_joined, list_problems, wait_for_connections
+from tests.lab.helpers.queries import enter, find_pid
 from tests.lab.networks.shared import run_on
-from tests.lab.operations import address, at_once, launch_joined, list_problems, wait_for_connections
-from tests.lab.queries import enter, find_pid
-from tests.lab.recreate import RECREATE
+from tests.lab.programs.recreate import RECREATE
 
 _RUN = "docker run -d --init --name app --net shop busybox sleep 1d"
 _COMPOSE = "docker compose -p site -f /tmp/site.json"

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from tests.lab.checks import assert_refused, resolves, until, wait_for_ping
-from tests.lab.hosts import LabHost
-from tests.lab.operations import at_once, launch_joined, names, ps_addresses, report, start
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import assert_refused, resolves, until, wait_for_ping
+from tests.lab.helpers.operations import at_once, launch_joined, names, ps_addresses, report, start
 
 TwoHosts = tuple[LabHost, LabHost]
 

@@ -8,9 +8,9 @@ from typing import Final
 import pytest
 
 from tests.advice import decided
-from tests.lab.checks import until, wait_for_ping
-from tests.lab.hosts import LabHost
-from tests.lab.operations import address, report, wait_for_connections
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.operations import address, report, wait_for_connections
 
 _LIMIT_S: Final = 180
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from tests.lab.checks import assert_refused, until, wait_for_ping
-from tests.lab.hosts import LabHost
-from tests.lab.queries import ask_router, enter, find_pid
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import assert_refused, until, wait_for_ping
+from tests.lab.helpers.queries import ask_router, enter, find_pid
 
 
 def test_address_stays_allocated_while_a_sidecar_has_it(launched_host: LabHost) -> None:

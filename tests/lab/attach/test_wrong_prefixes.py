@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 
-from tests.lab.checks import assert_refused, until
-from tests.lab.hosts import LabHost
-from tests.lab.operations import report, start
-from tests.lab.queries import ask_router
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import assert_refused, until
+from tests.lab.helpers.operations import report, start
+from tests.lab.helpers.queries import ask_router
 
 
 def test_wrong_prefixes_release_nothing(host: LabHost) -> None:

@@ -2,7 +2,7 @@
 
 import json
 
-from tests.lab.checks import until
+from tests.lab.helpers.checks import until
 
 BINDING = "com.docker.network.bridge.host_binding_ipv4"
 MTU = "com.docker.network.driver.mtu"

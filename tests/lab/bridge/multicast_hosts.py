@@ -1,6 +1,6 @@
 """Starts containers for the multicast tests, and enters their networks."""
 
-from tests.lab.queries import find_pid
+from tests.lab.helpers.queries import find_pid
 
 
 def start(host, name, first, *others):

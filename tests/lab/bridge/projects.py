@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 
 from tests.lab.bridge.scenarios import Scenario
-from tests.lab.daemons import DNSMASQ_PROGRAM
+from tests.lab.helpers.daemons import DNSMASQ_PROGRAM
 from tests.lab.needs import CACHE
 
 TRAEFIK = CACHE / "traefik-3/traefik"

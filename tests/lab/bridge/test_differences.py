@@ -7,15 +7,15 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab import conda_forge
 from tests.lab.bridge import scenarios
 from tests.lab.bridge.engine_config import configure
 from tests.lab.bridge.projects import PROJECTS, TRAEFIK
 from tests.lab.compose import compose_plugin, shop_images
-from tests.lab.daemons import install_daemons
-from tests.lab.engines import VERSIONS
-from tests.lab.operations import report, write_password
-from tests.lab.recreate import RECREATE
+from tests.lab.harness import conda_forge
+from tests.lab.harness.engines import VERSIONS
+from tests.lab.helpers.daemons import install_daemons
+from tests.lab.helpers.operations import report, write_password
+from tests.lab.programs.recreate import RECREATE
 from weave_cli.base.settings import is_older
 
 pytestmark = pytest.mark.timeout(1800)

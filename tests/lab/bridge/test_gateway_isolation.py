@@ -4,11 +4,11 @@ import pytest
 
 from tests.advice import decided
 from tests.lab.bridge.engine_config import inspect_gateway, wait_for_plugin
-from tests.lab.checks import until, wait_for_ping
 from tests.lab.dns.probes import list_findings
-from tests.lab.firewalls import run_nft
-from tests.lab.guests import ADD_GUESTS, guests_connect, list_open_paths
-from tests.lab.operations import start
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.firewalls import run_nft
+from tests.lab.helpers.guests import ADD_GUESTS, guests_connect, list_open_paths
+from tests.lab.helpers.operations import start
 
 _TABLE = "inet weave-gateway"
 

@@ -13,11 +13,11 @@ from tests.lab.bridge.engine_config import (
     inspect_gateway,
     wait_for_plugin,
 )
-from tests.lab.checks import until, wait_for_ping
-from tests.lab.matrix import on_engines
-from tests.lab.operations import list_problems
-from tests.lab.other_builds import OTHER, install_release
-from tests.lab.systemd import boot_with_systemd
+from tests.lab.harness.matrix import on_engines
+from tests.lab.harness.systemd import boot_with_systemd
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.operations import list_problems
+from tests.lab.helpers.other_builds import OTHER, install_release
 
 _ON_LOOPBACK = bridge_defaults({BINDING: "127.0.0.1"})
 _READ_MTU = "docker run --rm --net=weave busybox cat /sys/class/net/eth0/mtu"

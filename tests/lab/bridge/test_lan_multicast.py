@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 
 from tests.lab.bridge.multicast_hosts import find_network, inside, start
-from tests.lab.checks import until
 from tests.lab.dns.probes import list_findings
-from tests.lab.systemd import boot_with_systemd
+from tests.lab.harness.systemd import boot_with_systemd
+from tests.lab.helpers.checks import until
 
 _DATAGRAMS = f"python -I {Path(__file__).with_name('datagrams.py')}"
 _CREATE_LAN = (

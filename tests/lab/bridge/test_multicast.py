@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab import debian
 from tests.lab.bridge.multicast_hosts import find_network, inside, start
-from tests.lab.checks import until
 from tests.lab.compose import compose_plugin
+from tests.lab.harness import debian
+from tests.lab.helpers.checks import until
 
 _PAGE = Path(__file__).parents[3] / "docs/reference/bridge-differences.md"
 _SETTING = "-Djgroups.bind_addr=$$(hostname -i)"

@@ -3,11 +3,11 @@
 import pytest
 
 from tests.advice import decided
-from tests.lab.checks import ping, until, wait_for_ping
 from tests.lab.dns.probes import list_findings
-from tests.lab.firewalls import firewalls_on, run_nft
-from tests.lab.guests import ADD_GUESTS, guests_connect, list_open_paths
-from tests.lab.operations import address, start
+from tests.lab.helpers.checks import ping, until, wait_for_ping
+from tests.lab.helpers.firewalls import firewalls_on, run_nft
+from tests.lab.helpers.guests import ADD_GUESTS, guests_connect, list_open_paths
+from tests.lab.helpers.operations import address, start
 
 _SERVER = "busybox sh -c 'echo hello >/index.html; exec httpd -fv'"
 _RULES = """table inet mine {{

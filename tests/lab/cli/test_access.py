@@ -8,11 +8,11 @@ from typing import Final
 
 import pytest
 
-from tests.lab.checks import until
-from tests.lab.dns_client import ask
-from tests.lab.hosts import LabHost
-from tests.lab.operations import report, wait_for_connections
-from tests.lab.queries import enter
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import report, wait_for_connections
+from tests.lab.helpers.queries import enter
+from tests.lab.programs.dns_client import ask
 
 _TCP: Final = "http://127.0.0.1:6784"
 _SOCKET: Final = "--unix-socket /run/weave/router.sock http://localhost"

@@ -10,12 +10,12 @@ from typing import Final
 
 import pytest
 
-from tests.lab import cleanup
-from tests.lab.checks import assert_refused, until, wait_for_ping
-from tests.lab.fault_points import plugin_hooks
-from tests.lab.hosts import LabHost
-from tests.lab.mesh_garbage import PACKETS
-from tests.lab.operations import connections, launch_joined, report, start
+from tests.lab.harness import cleanup
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import assert_refused, until, wait_for_ping
+from tests.lab.helpers.fault_points import plugin_hooks
+from tests.lab.helpers.operations import connections, launch_joined, report, start
+from tests.lab.programs.mesh_garbage import PACKETS
 
 _LEFTOVERS: Final = """
 ip -o link | grep -E ': v?weave|: vethw'
@@ -38,7 +38,7 @@ signal.pause()
 
 
 _REPOSITORY: Final = Path(__file__).resolve().parents[3]
-_GARBAGE: Final = f"cd {_REPOSITORY} && exec python -m tests.lab"
+_GARBAGE: Final = f"cd {_REPOSITORY} && exec python -m tests.lab.programs"
 
 
 def test_non_root_user_is_refused(host: LabHost) -> None:

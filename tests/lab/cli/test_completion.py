@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from tests.lab.hosts import LabHost
-from tests.lab.terminal import Terminal
+from tests.lab.harness.hosts import LabHost
+from tests.lab.harness.terminal import Terminal
 
 _SCRIPTS: Final = Path(__file__).parents[3] / "completions"
 

@@ -6,10 +6,10 @@ from typing import Final
 
 import pytest
 
-from tests.lab.checks import until
-from tests.lab.hosts import LabHost
-from tests.lab.operations import at_once, ps_addresses, report
-from tests.lab.shell import Result
+from tests.lab.harness.hosts import LabHost
+from tests.lab.harness.shell import Result
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import at_once, ps_addresses, report
 
 _CONTAINERS: Final = 3
 _COMMANDS: Final = 9

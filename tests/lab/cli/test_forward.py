@@ -10,9 +10,9 @@ from typing import Final
 
 import pytest
 
-from tests.lab.checks import assert_refused, until
-from tests.lab.hosts import AS_DOCKER_USER, LabHost
-from tests.lab.remote_docker import has_no_helper, listening
+from tests.lab.harness.hosts import AS_DOCKER_USER, LabHost
+from tests.lab.helpers.checks import assert_refused, until
+from tests.lab.helpers.remote_docker import has_no_helper, listening
 
 _CLIENT: Final = Path(__file__).with_name("forward_client.py").read_text()
 #: A fake ssh that connects to the engine as the remote command would.

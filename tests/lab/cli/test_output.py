@@ -6,7 +6,7 @@ import json
 from typing import Any, Final
 
 from tests.documents import read_document
-from tests.lab.hosts import LabHost
+from tests.lab.harness.hosts import LabHost
 
 #: Read-only commands in a valid order, and the kind of document that each returns.
 _QUERIES: Final = {

@@ -9,13 +9,13 @@ from typing import Any, Final
 
 import click
 
-from tests.lab import cleanup
-from tests.lab.checks import assert_refused, until
 from tests.lab.cli.refused_values import EXCEPTIONS, IGNORED, READ_ONLY, REFUSED
-from tests.lab.host_snapshot import COMMANDS
-from tests.lab.hosts import LabHost
-from tests.lab.operations import start
-from tests.lab.queries import ask_router
+from tests.lab.harness import cleanup
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import assert_refused, until
+from tests.lab.helpers.host_snapshot import COMMANDS
+from tests.lab.helpers.operations import start
+from tests.lab.helpers.queries import ask_router
 from weave_cli.cli.registry import HIDDEN
 from weave_cli.cli.root import weave
 

@@ -9,10 +9,10 @@ from typing import Final
 
 import pytest
 
-from tests.lab.checks import until
-from tests.lab.hosts import AS_DOCKER_USER, LabHost
+from tests.lab.harness.hosts import AS_DOCKER_USER, LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.remote_docker import has_no_helper, listening
 from tests.lab.proxy.certificates import MAKE_CERTIFICATES
-from tests.lab.remote_docker import has_no_helper, listening
 
 PASSWORD: Final = "corr3ct-h0rse"
 #: A fake ssh that connects to the engine as the remote command would.

@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab.checks import wait_for_ping
-from tests.lab.daemons import install_daemons, start_sshd
-from tests.lab.hosts import LabHost
-from tests.lab.operations import wait_for_connections
-from tests.lab.other_builds import OTHER, install_release
-from tests.lab.queries import ask_router
-from tests.lab.remote_docker import has_no_helper
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import wait_for_ping
+from tests.lab.helpers.daemons import install_daemons, start_sshd
+from tests.lab.helpers.operations import wait_for_connections
+from tests.lab.helpers.other_builds import OTHER, install_release
+from tests.lab.helpers.queries import ask_router
+from tests.lab.helpers.remote_docker import has_no_helper
 from tests.releases import RELEASES
 from weave_cli import __version__
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.lab.hosts import LabHost
+from tests.lab.harness.hosts import LabHost
 
 #: urllib3 logs each request.
 _STATUS = "import logging; logging.basicConfig(level='DEBUG'); from weave_cli.__main__ import main; main()"

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from tests.lab.checks import assert_refused
 from tests.lab.datapath.traffic import check_traffic, find_endpoint
-from tests.lab.hosts import LabHost
-from tests.lab.operations import start, wait_for_connections
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import assert_refused
+from tests.lab.helpers.operations import start, wait_for_connections
 from weave_cli import __version__
 
 

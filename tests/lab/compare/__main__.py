@@ -17,7 +17,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
 
-from tests.lab.combinations import ALL
+from tests.lab.combinations.rows import ALL
 from tests.lab.compare.builds import Build, install
 from tests.lab.compare.differences import list_differences
 from tests.lab.compare.recording import record_help, record_row
@@ -27,7 +27,13 @@ from tests.releases import read_git
 _HELP: Final = "help"
 _ROWS: Final = {str(number): config for number, config in enumerate(ALL, 1)}
 #: The code that decides what a snapshot contains. Snapshots are stored before normalization.
-_RECORDER: Final = ("builds.py", "recording.py", "sections.py", "../deployment.py", "../host_snapshot.py")
+_RECORDER: Final = (
+    "builds.py",
+    "recording.py",
+    "sections.py",
+    "../combinations/deployment.py",
+    "../helpers/host_snapshot.py",
+)
 
 
 def main() -> int:

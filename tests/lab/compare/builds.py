@@ -14,8 +14,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
-from tests.lab import engines, fork_server
-from tests.lab.hosts import Lab
+from tests.lab.harness import engines, fork_server
+from tests.lab.harness.hosts import Lab
 from tests.releases import read_git
 
 #: Replaces the version of each commit. The releases that rows upgrade from keep theirs, and are older.

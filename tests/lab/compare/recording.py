@@ -9,15 +9,15 @@ from contextlib import ExitStack
 from functools import partial
 from typing import Final
 
-from tests.lab import engines
-from tests.lab.checks import until
-from tests.lab.combinations import Configuration
+from tests.lab.combinations.deployment import Deployment
+from tests.lab.combinations.rows import Configuration
 from tests.lab.compare.builds import Build
 from tests.lab.compare.sections import Sections, read_host, read_output
-from tests.lab.deployment import Deployment
-from tests.lab.hosts import LabHost
+from tests.lab.harness import engines
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import at_once, networks, wait_for_connections
 from tests.lab.networks.hubs import AS_HUB, AS_SPOKE, create_edge
-from tests.lab.operations import at_once, networks, wait_for_connections
 
 #: The daemons keep some state for up to 20 s after a change, and nothing shows when all of it has ended.
 _SETTLE_S: Final = 25

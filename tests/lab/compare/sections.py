@@ -11,11 +11,11 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
 
-from tests.lab import cleanup
-from tests.lab.firewalls import run_nft
-from tests.lab.host_snapshot import COMMANDS
-from tests.lab.hosts import LabHost
-from tests.lab.other_builds import DIRECTORY
+from tests.lab.harness import cleanup
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.firewalls import run_nft
+from tests.lab.helpers.host_snapshot import COMMANDS
+from tests.lab.helpers.other_builds import DIRECTORY
 
 #: Texts and JSON documents, by their titles.
 Sections = dict[str, Any]

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from tests.lab import conda_forge
-from tests.lab.hosts import LabHost
+from tests.lab.harness import conda_forge
+from tests.lab.harness.hosts import LabHost
 from tests.lab.needs import CACHE
 
 #: The version that Debian 13 has.

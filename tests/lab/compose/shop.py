@@ -9,10 +9,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from tests.lab.checks import until
 from tests.lab.compose import compose_plugin, shop_images
-from tests.lab.hosts import LabHost
-from tests.lab.operations import address
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import address
 
 DOCS: Final = Path(__file__).parents[3] / "docs"
 #: Compose also needs the images of services that run on other hosts.

@@ -18,8 +18,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from tests.lab import busybox, debian
-from tests.lab.hosts import LabHost
+from tests.lab.harness import busybox, debian
+from tests.lab.harness.hosts import LabHost
 
 _PROGRAM_PACKAGES: Final = "nginx postgresql-15 redis-tools gron musl-dev socat".split()
 #: The libraries that apt and curl do not need. The others are taken from this machine.

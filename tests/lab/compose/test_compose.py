@@ -2,11 +2,11 @@
 
 import json
 
-from tests.lab.checks import until, wait_for_ping
 from tests.lab.compose import compose_plugin
 from tests.lab.compose.shop import DOCS
-from tests.lab.leftovers import owned
-from tests.lab.operations import address, launch_joined, names, start
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.leftovers import owned
+from tests.lab.helpers.operations import address, launch_joined, names, start
 
 _CONFIGURE = "mkdir -p /etc/docker && cat >/etc/docker/daemon.json && kill -HUP $(cat /run/docker.pid)"
 _READ_PIDS = "docker inspect -f '{{.State.Pid}}' site-web-1 weave weaveplugin"

@@ -7,9 +7,9 @@ from typing import Final
 import pytest
 
 from tests.lab.compose import compose_plugin
-from tests.lab.hosts import LabHost
-from tests.lab.lookups import look_up, wait_for_answer
-from tests.lab.operations import address
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.lookups import look_up, wait_for_answer
+from tests.lab.helpers.operations import address
 
 _FILE: Final = """
 services:

@@ -3,11 +3,11 @@
 import json
 import re
 
-from tests.lab.checks import until
 from tests.lab.compose import compose_plugin
 from tests.lab.discovery.discovery_client import discovering, list_containers, wait_for_containers
-from tests.lab.lookups import look_up, wait_for_answer
-from tests.lab.operations import address, start
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.lookups import look_up, wait_for_answer
+from tests.lab.helpers.operations import address, start
 
 _COMPOSE = "docker compose -p blog -f /tmp/blog.json"
 _IDLE = {"image": "busybox", "init": True, "command": ["sleep", "1d"]}

@@ -2,8 +2,8 @@
 
 import time
 
-from tests.lab.checks import until
 from tests.lab.compose import compose_plugin
+from tests.lab.helpers.checks import until
 
 _PROJECT = """
 x-idle: &idle {image: busybox, init: true, restart: always, command: sleep 1d}

@@ -9,11 +9,11 @@ from typing import Final
 import pytest
 
 from tests.documents import read_document
-from tests.lab.checks import resolves, until
 from tests.lab.compose import compose_plugin
 from tests.lab.compose.shop import DOCS
-from tests.lab.hosts import LabHost
-from tests.lab.operations import report
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import resolves, until
+from tests.lab.helpers.operations import report
 
 Pair = tuple[LabHost, LabHost]
 
@@ -258,7 +258,7 @@ def check_external_network(near: LabHost, far: LabHost) -> None:
 
 def test_internal_network_on_a_host_with_only_networks(spare_pair: Pair) -> None:
     near, far = spare_pair
-    near.run("python -m tests.lab.dns_client serve $HOST1 >/run/upstream 2>&1 & echo $!")
+    near.run("python -m tests.lab.programs.dns_client serve $HOST1 >/run/upstream 2>&1 & echo $!")
     near.run("echo nameserver $HOST1 >/etc/resolv.conf")
     far.run("weave launch", timeout=180)
     near.run("weave launch --wait --only-networks edge $HOST2", timeout=180)

@@ -12,7 +12,6 @@ from typing import Final
 
 import pytest
 
-from tests.lab.checks import until
 from tests.lab.compose import shop_images
 from tests.lab.compose.shop import (
     Container,
@@ -24,8 +23,9 @@ from tests.lab.compose.shop import (
     start_services,
     wait_for_spread,
 )
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.operations import at_once, launch_joined, networks
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import at_once, launch_joined, networks
 
 FULL_NAME: Final = "api.shop.weave.local"
 #: If three replicas get equal shares, this many requests miss one with a probability below 1e-7.

@@ -4,8 +4,8 @@ import time
 
 import pytest
 
-from tests.lab.checks import until
-from tests.lab.operations import report, write_password
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import report, write_password
 from weave_cli.cli.doctor.checks.connections import check_absent_hosts, check_connections
 from weave_cli.router_api.report.host_states import list_hosts
 

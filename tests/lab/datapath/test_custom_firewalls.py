@@ -4,11 +4,11 @@ import json
 
 import pytest
 
-from tests.lab.checks import until, wait_for_ping
-from tests.lab.firewalls import firewalls_on, start_firewalld
-from tests.lab.hosts import AS_DOCKER_USER
-from tests.lab.ipv6 import DNS
-from tests.lab.operations import address, report, start
+from tests.lab.harness.hosts import AS_DOCKER_USER
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.firewalls import firewalls_on, start_firewalld
+from tests.lab.helpers.ipv6 import DNS
+from tests.lab.helpers.operations import address, report, start
 
 _NFTABLES = """
 table inet filter {

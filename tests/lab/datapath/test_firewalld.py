@@ -1,7 +1,7 @@
 """Containers stay connected while firewalld starts, reloads and restarts."""
 
-from tests.lab.checks import wait_for_ping
-from tests.lab.firewalls import firewalls_on, start_firewalld, stop_firewalld
+from tests.lab.helpers.checks import wait_for_ping
+from tests.lab.helpers.firewalls import firewalls_on, start_firewalld, stop_firewalld
 
 _TRUSTED = "/etc/firewalld/zones/trusted.xml"
 _OPERATORS_ZONE = """<zone target="ACCEPT">

@@ -7,9 +7,9 @@ from ipaddress import IPv6Address, IPv6Network
 
 import pytest
 
-from tests.lab.checks import assert_refused, ping, until, wait_for_ping
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.ipv6 import (
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.helpers.checks import assert_refused, ping, until, wait_for_ping
+from tests.lab.helpers.ipv6 import (
     address6,
     check_packet_sizes,
     read_mtu,
@@ -17,7 +17,7 @@ from tests.lab.ipv6 import (
     wait_for_download,
     wait_for_overlays,
 )
-from tests.lab.operations import at_once, launch_joined, networks, start, wait_for_connections
+from tests.lab.helpers.operations import at_once, launch_joined, networks, start, wait_for_connections
 
 TwoHosts = tuple[LabHost, LabHost]
 

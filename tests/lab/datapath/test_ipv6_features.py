@@ -8,11 +8,11 @@ from collections.abc import Iterator
 import pytest
 
 from tests.advice import decided
-from tests.lab.checks import assert_refused, until, wait_for_ping
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.ipv6 import start6, wait_for_download
-from tests.lab.matrix import on_engines
-from tests.lab.operations import list_problems, start
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.harness.matrix import on_engines
+from tests.lab.helpers.checks import assert_refused, until, wait_for_ping
+from tests.lab.helpers.ipv6 import start6, wait_for_download
+from tests.lab.helpers.operations import list_problems, start
 
 TwoHosts = tuple[LabHost, LabHost]
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from tests.lab.checks import assert_refused, until, wait_for_ping
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.ipv6 import check_packet_sizes, read_mtu, wait_for_overlays
-from tests.lab.operations import connections, report, start, write_password
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.helpers.checks import assert_refused, until, wait_for_ping
+from tests.lab.helpers.ipv6 import check_packet_sizes, read_mtu, wait_for_overlays
+from tests.lab.helpers.operations import connections, report, start, write_password
 from weave_cli.router_api.report.host_states import list_hosts
 
 TwoHosts = tuple[LabHost, LabHost]

@@ -6,9 +6,9 @@ import json
 
 import pytest
 
-from tests.lab.checks import until
-from tests.lab.dns_client import a, ask
-from tests.lab.hosts import Lab, LabHost
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.programs.dns_client import a, ask
 
 _QUESTIONS = [a(name, how) for name in ("www.example.com.", "db.weave.local.") for how in ("udp", "tcp")]
 _RESOLVED = [("NOERROR", ["192.0.2.9"])] * 2 + [("NOERROR", ["10.9.9.9"])] * 2
@@ -24,7 +24,7 @@ def test_all_listeners_take_ipv6(lab: Lab, two_hosts: tuple[LabHost, LabHost]) -
         lab.set_families(machine, 4, 6)
     address = lab.switch.address6(1)
     host.run("cp /etc/resolv.conf /etc/resolv.before && echo nameserver $HOST2 >/etc/resolv.conf")
-    upstream = outsider.run("python -m tests.lab.dns_client serve $HOST2 >/dev/null 2>&1 & echo $!")
+    upstream = outsider.run("python -m tests.lab.programs.dns_client serve $HOST2 >/dev/null 2>&1 & echo $!")
     try:
         host.run(
             f"WEAVE_HTTP_CHANGES=root {_WEAVE} launch --status-addr '[::]:6782' -H 'tcp://[::1]:12375'"

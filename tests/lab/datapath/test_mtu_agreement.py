@@ -8,12 +8,20 @@ from pathlib import Path
 import pytest
 
 from tests.advice import decided
-from tests.lab.checks import until
 from tests.lab.datapath.traffic import Endpoint, check_sizes, check_sizes_from_host, find_endpoint
 from tests.lab.datapath.vpn import learn_path, narrow_tunnel
 from tests.lab.doctor.diagnosis import find_fix
-from tests.lab.ipv6 import read_mtu
-from tests.lab.operations import at_once, connections, list_problems, networks, report, start, write_password
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.ipv6 import read_mtu
+from tests.lab.helpers.operations import (
+    at_once,
+    connections,
+    list_problems,
+    networks,
+    report,
+    start,
+    write_password,
+)
 
 _LIMIT_S = 180
 _GUIDE = Path(__file__).parents[3] / "docs/guides/vpn.md"

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from tests.lab import debian
-from tests.lab.checks import until
-from tests.lab.hosts import LabHost
+from tests.lab.harness import debian
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
 from tests.lab.needs import CACHE
 
 _ROOT = CACHE / "network-manager"

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import pytest
 
-from tests.lab import debian
-from tests.lab.checks import until, wait_for_ping
-from tests.lab.hosts import LabHost
+from tests.lab.harness import debian
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until, wait_for_ping
 from tests.lab.needs import CACHE
 
 # With /sys read-only, networkd does not wait for udev, which does not run here.

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.lab.datapath.traffic import check_traffic, find_endpoint
-from tests.lab.operations import start
+from tests.lab.helpers.operations import start
 
 
 def start_on_each(hosts, network):

@@ -7,10 +7,10 @@ import json
 
 import pytest
 
-from tests.lab.checks import until
-from tests.lab.firewalls import run_nft
-from tests.lab.matrix import on_engines
-from tests.lab.operations import list_problems, wait_for_connections
+from tests.lab.harness.matrix import on_engines
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.firewalls import run_nft
+from tests.lab.helpers.operations import list_problems, wait_for_connections
 
 #: In an overlay, the character device 0:0 hides a file.
 _PLAIN_NAMES = """set -e

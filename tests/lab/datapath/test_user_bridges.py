@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from tests.lab.checks import until
-from tests.lab.hosts import LabHost
-from tests.lab.isolation_probes import Namespace, probe_vxlan_as_user
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.isolation_probes import Namespace, probe_vxlan_as_user
 
 
 @pytest.mark.night

@@ -13,9 +13,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from tests.lab.checks import until
 from tests.lab.datapath import traffic_probe
-from tests.lab.operations import at_once
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import at_once
 
 _PROGRAM = Path(traffic_probe.__file__).read_text()
 #: Sleeve's MTU can be lower than the containers', and path MTU discovery then costs a datagram.

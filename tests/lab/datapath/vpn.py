@@ -2,7 +2,7 @@
 
 from contextlib import contextmanager
 
-from tests.lab.checks import until
+from tests.lab.helpers.checks import until
 
 #: Like Tailscale: a device of 1280 bytes, which only a rule and a table of its own lead to.
 _TUNNEL = """set -e

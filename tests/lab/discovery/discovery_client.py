@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from tests.lab.checks import until
-from tests.lab.hosts import LabHost
-from tests.lab.operations import list_problems
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import list_problems
 
 
 @contextmanager

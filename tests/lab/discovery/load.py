@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from typing import Final, NamedTuple
 
 from tests.lab.compose.shop import show
-from tests.lab.hosts import LabHost
+from tests.lab.harness.hosts import LabHost
 
 REQUEST: Final = "curl -sS --fail-with-body -m 60 http://127.0.0.1:8080/"
 

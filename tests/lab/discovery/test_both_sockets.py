@@ -8,7 +8,6 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from tests.advice import decided
-from tests.lab.checks import until
 from tests.lab.compose import compose_plugin
 from tests.lab.discovery import compared_services as services
 from tests.lab.discovery.discovery_client import (
@@ -20,7 +19,8 @@ from tests.lab.discovery.discovery_client import (
 )
 from tests.lab.discovery.traefik import start_traefik
 from tests.lab.doctor.diagnosis import diagnose, find_fix
-from tests.lab.hosts import LabHost
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
 
 _EXCLUDED: Final = {
     "visibility": "lan",

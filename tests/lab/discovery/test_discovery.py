@@ -8,7 +8,6 @@ from typing import Final
 import pytest
 
 from tests.advice import decided
-from tests.lab.checks import until
 from tests.lab.discovery.discovery_client import (
     directory,
     discovering,
@@ -18,12 +17,13 @@ from tests.lab.discovery.discovery_client import (
     wait_for_containers,
 )
 from tests.lab.doctor.diagnosis import find_fix
-from tests.lab.hosts import LabHost
-from tests.lab.lookups import wait_for_answer
-from tests.lab.operations import address, start, wait_for_connections
-from tests.lab.other_builds import DIRECTORY, OTHER, install_release
-from tests.lab.queries import find_pid
-from tests.lab.systemd import boot_with_systemd
+from tests.lab.harness.hosts import LabHost
+from tests.lab.harness.systemd import boot_with_systemd
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.lookups import wait_for_answer
+from tests.lab.helpers.operations import address, start, wait_for_connections
+from tests.lab.helpers.other_builds import DIRECTORY, OTHER, install_release
+from tests.lab.helpers.queries import find_pid
 from tests.releases import OLDEST_ACCEPTED
 
 _DOCKER: Final = f"docker -H unix://{directory('shop')}/docker.sock"

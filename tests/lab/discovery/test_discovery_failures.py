@@ -10,14 +10,20 @@ from typing import Final
 
 import pytest
 
-from tests.lab.checks import until
 from tests.lab.compose.shop import Hosts, show
 from tests.lab.discovery.discovery_client import directory, list_codes, list_command
 from tests.lab.discovery.load import losing_no_request, repeating
 from tests.lab.discovery.traefik import RETRY, format_labels, start_site, start_traefik
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.operations import at_once, launch_invited, launch_joined, networks, wait_for_connections
-from tests.lab.systemd import boot_with_systemd
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.harness.systemd import boot_with_systemd
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import (
+    at_once,
+    launch_invited,
+    launch_joined,
+    networks,
+    wait_for_connections,
+)
 
 _SITE: Final = "http://127.0.0.1:8080/"
 

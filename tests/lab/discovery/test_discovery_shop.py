@@ -13,8 +13,6 @@ from typing import Final
 
 import pytest
 
-from tests.lab import conda_forge
-from tests.lab.checks import until
 from tests.lab.compose import shop_images
 from tests.lab.compose.shop import (
     DOCS,
@@ -27,9 +25,11 @@ from tests.lab.compose.shop import (
 )
 from tests.lab.discovery.discovery_client import directory, list_command, list_containers
 from tests.lab.discovery.load import REQUEST, Sample, losing_no_request, repeating
-from tests.lab.hosts import Lab, LabHost
+from tests.lab.harness import conda_forge
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import at_once, launch_joined
 from tests.lab.needs import CACHE
-from tests.lab.operations import at_once, launch_joined
 
 _PAGE: Final = (DOCS / "guides/discovery.md").read_text()
 

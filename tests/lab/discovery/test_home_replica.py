@@ -7,13 +7,13 @@ from functools import partial
 
 import pytest
 
-from tests.lab.checks import until
 from tests.lab.discovery.discovery_client import list_containers, wait_for_containers
 from tests.lab.discovery.traefik import start_site
 from tests.lab.discovery.two_routes import SITE_LABELS, deploy, get_status, play
-from tests.lab.home_link import HomeLink
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.operations import connections, report
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.home_link import HomeLink
+from tests.lab.helpers.operations import connections, report
 
 Hosts = tuple[LabHost, LabHost]
 

@@ -3,12 +3,12 @@
 import json
 import shlex
 
-from tests.lab.checks import until
 from tests.lab.compose import compose_plugin
 from tests.lab.discovery.discovery_client import directory, discovering, list_codes, list_containers
 from tests.lab.discovery.load import REQUEST, repeating
 from tests.lab.discovery.traefik import RETRY, start_traefik
-from tests.lab.operations import report
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import report
 
 #: Only the first check ends, so Docker never calls the site healthy again after a pause.
 _ONE_CHECK = {"test": "mkdir /checked || sleep 1d", "interval": "1s", "timeout": "1h"}

@@ -6,10 +6,10 @@ import re
 import shlex
 from typing import Final
 
-from tests.lab import conda_forge
 from tests.lab.compose import shop_images
 from tests.lab.compose.shop import DOCS
-from tests.lab.hosts import LabHost
+from tests.lab.harness import conda_forge
+from tests.lab.harness.hosts import LabHost
 from tests.lab.needs import CACHE
 
 _EXAMPLE: Final = (DOCS / "examples/shop/host1.yaml").read_text()

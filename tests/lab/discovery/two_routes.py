@@ -8,12 +8,12 @@ import time
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from tests.kernel.namespaces import call_in
-from tests.lab.checks import until
+from tests.kernel.harness.namespaces import call_in
 from tests.lab.discovery.discovery_client import directory
 from tests.lab.discovery.traefik import RETRY, start_site, start_traefik
-from tests.lab.hosts import LabHost
-from tests.lab.operations import address
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import address
 
 SITE_LABELS: Final = (
     "http.routers.site.rule=Host(`discovered`)",

@@ -12,11 +12,11 @@ import dns.query
 import dns.rcode
 
 from tests.fakes.dns_upstream import FakeUpstream, fake_upstream
-from tests.kernel.namespaces import call_in
-from tests.lab.checks import until
-from tests.lab.dns_client import a, ask
-from tests.lab.hosts import LabHost
-from tests.lab.queries import find_pid
+from tests.kernel.harness.namespaces import call_in
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.queries import find_pid
+from tests.lab.programs.dns_client import a, ask
 
 #: A name and a record type.
 Question = tuple[str, str]

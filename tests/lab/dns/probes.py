@@ -8,8 +8,8 @@ from concurrent.futures import ThreadPoolExecutor, wait
 
 import dns.message
 
-from tests.kernel.namespaces import call_in
-from tests.lab.hosts import LabHost
+from tests.kernel.harness.namespaces import call_in
+from tests.lab.harness.hosts import LabHost
 
 _QUERY_INTERVAL_S = 0.5
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 from typing import Final
 
-from tests.lab.checks import until
-from tests.lab.hosts import LabHost
-from tests.lab.lookups import look_up, wait_for_answer
-from tests.lab.operations import address, start
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.lookups import look_up, wait_for_answer
+from tests.lab.helpers.operations import address, start
 
 #: The container is starting until /tmp/ok exists, and unhealthy once that is removed.
 _CHECKED: Final = (

@@ -9,11 +9,11 @@ from typing import Final
 
 import pytest
 
-from tests.lab.checks import resolves, until
-from tests.lab.dns_client import OUTSIDE, a, ask
-from tests.lab.hosts import LabHost
-from tests.lab.lookups import look_up, wait_for_answer
-from tests.lab.operations import networks, start
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import resolves, until
+from tests.lab.helpers.lookups import look_up, wait_for_answer
+from tests.lab.helpers.operations import networks, start
+from tests.lab.programs.dns_client import OUTSIDE, a, ask
 
 _NAS: Final = OUTSIDE["A", "nas."]
 _LAN_DB: Final = OUTSIDE["A", "db."]
@@ -23,7 +23,7 @@ _LAN_DB: Final = OUTSIDE["A", "db."]
 def lan_hosts(two_hosts: tuple[LabHost, LabHost]) -> Iterator[tuple[LabHost, LabHost]]:
     """The first host has `ndots:1`, and uses a name server on the second."""
     one, two = two_hosts
-    server = two.run("python -m tests.lab.dns_client serve $HOST2 >/run/lan-dns.log 2>&1 & echo $!")
+    server = two.run("python -m tests.lab.programs.dns_client serve $HOST2 >/run/lan-dns.log 2>&1 & echo $!")
     try:
         one.run("cat >/etc/resolv.conf", stdin=f"nameserver {two.ip}\noptions ndots:1\n")
         until(lambda: two.run("ss -Hlnu 'sport = 53'"), 60, "the name server listens")

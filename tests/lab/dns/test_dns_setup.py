@@ -9,8 +9,8 @@ from typing import Final
 import pytest
 
 from tests.documents import read_document
-from tests.lab.checks import resolves, until
-from tests.lab.hosts import AS_DOCKER_USER, LabHost
+from tests.lab.harness.hosts import AS_DOCKER_USER, LabHost
+from tests.lab.helpers.checks import resolves, until
 
 _ORIGINAL: Final = '{\n    "log-level": "info",\n    "dns": [ ],\n    "labels": ["a=b"]\n}'
 _OPTIONS: Final = (
@@ -33,7 +33,9 @@ def stub_host(host: LabHost) -> Iterator[LabHost]:
     """A host set up like one with systemd-resolved, whose Docker configuration is a link."""
     try:
         for address in ("127.0.0.53", host.ip):
-            host.run(f"python -m tests.lab.dns_client serve {address} >/run/dns-{address} 2>&1 & echo $!")
+            host.run(
+                f"python -m tests.lab.programs.dns_client serve {address} >/run/dns-{address} 2>&1 & echo $!"
+            )
         host.run("mkdir -p /run/systemd/resolve")
         for directory, server in (("/etc", "127.0.0.53"), ("/run/systemd/resolve", host.ip)):
             host.run(f"cat >{directory}/resolv.conf", stdin=f"nameserver {server}\nsearch example.com\n")

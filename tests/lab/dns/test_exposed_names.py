@@ -7,12 +7,12 @@ from collections.abc import Iterator
 import pytest
 
 from tests.advice import decided
-from tests.lab.checks import until
-from tests.lab.daemons import AVAHI, SYSTEMCTL, install_daemons, start_avahi, start_resolved
 from tests.lab.dns.probes import assert_relaunch_loses_no_query, list_findings
-from tests.lab.dns_client import a, ask
-from tests.lab.hosts import LabHost
-from tests.lab.operations import connections, wait_for_connections
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.daemons import AVAHI, SYSTEMCTL, install_daemons, start_avahi, start_resolved
+from tests.lab.helpers.operations import connections, wait_for_connections
+from tests.lab.programs.dns_client import a, ask
 
 _NAME = "db.shop.weave.local"
 _ADDRESS = "10.48.0.7"

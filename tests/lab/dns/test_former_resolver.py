@@ -5,13 +5,13 @@ import json
 import pytest
 
 from tests.advice import decided
-from tests.lab.checks import until
-from tests.lab.daemons import install_daemons
 from tests.lab.dns.filtering_resolver import BLOCKED, start_filter
 from tests.lab.dns.probes import list_findings
-from tests.lab.lookups import look_up, wait_for_answer
-from tests.lab.operations import report
-from tests.lab.systemd import boot_with_systemd
+from tests.lab.harness.systemd import boot_with_systemd
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.daemons import install_daemons
+from tests.lab.helpers.lookups import look_up, wait_for_answer
+from tests.lab.helpers.operations import report
 
 pytestmark = pytest.mark.night
 
@@ -23,7 +23,7 @@ _WWW = "192.0.2.9"
 def test_containers_keep_their_resolver(spare_host):
     host = spare_host
     install_daemons(host)
-    host.run("python -m tests.lab.dns_client serve 127.0.0.53 >/run/dns 2>&1 & echo $!")
+    host.run("python -m tests.lab.programs.dns_client serve 127.0.0.53 >/run/dns 2>&1 & echo $!")
     host.run("echo nameserver 127.0.0.53 >/etc/resolv.conf")
     host.run("cat >/etc/docker/own.json", stdin=json.dumps({"dns": [host.ip]}))
     host.stop_engine()

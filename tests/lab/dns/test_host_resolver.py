@@ -2,8 +2,8 @@
 
 from contextlib import contextmanager
 
-from tests.lab.checks import until
-from tests.lab.dns_client import OUTSIDE, a, ask
+from tests.lab.helpers.checks import until
+from tests.lab.programs.dns_client import OUTSIDE, a, ask
 
 _CHANGES = (
     "mkdir -p /run/resolvconf; echo nameserver {} >/run/resolvconf/resolv.conf;"
@@ -16,7 +16,7 @@ _CHANGES = (
 
 @contextmanager
 def serving(host, address):
-    pid = host.run(f"python -m tests.lab.dns_client serve {address} >/dev/null 2>&1 & echo $!")
+    pid = host.run(f"python -m tests.lab.programs.dns_client serve {address} >/dev/null 2>&1 & echo $!")
     try:
         yield
     finally:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from tests.advice import decided
-from tests.lab.checks import resolves, until
 from tests.lab.doctor.diagnosis import diagnose, find_fix
+from tests.lab.helpers.checks import resolves, until
 
 _PHRASE = "asks weaveDNS from the host's address"
 #: Lab hosts have no systemd, so the test restarts Docker itself.

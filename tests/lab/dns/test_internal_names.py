@@ -8,9 +8,9 @@ import dns.query
 import dns.rcode
 import pytest
 
-from tests.kernel.namespaces import call_in
-from tests.lab.checks import ping, resolves, until, wait_for_ping
-from tests.lab.hosts import LabHost
+from tests.kernel.harness.namespaces import call_in
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import ping, resolves, until, wait_for_ping
 
 _RUN = "docker run -d --init --name"
 _SLEEP = "busybox sleep 1d"

@@ -9,14 +9,14 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.lab.checks import assert_refused, until
 from tests.lab.cli.test_forward import greeting, start_server, wait_for_name
 from tests.lab.dns.probes import list_findings
 from tests.lab.dns.test_host_resolver import serving
-from tests.lab.dns_client import a, ask
-from tests.lab.hosts import LabHost
-from tests.lab.operations import address, wait_for_connections
-from tests.lab.remote_docker import has_no_helper
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import assert_refused, until
+from tests.lab.helpers.operations import address, wait_for_connections
+from tests.lab.helpers.remote_docker import has_no_helper
+from tests.lab.programs.dns_client import a, ask
 
 
 @pytest.mark.timeout(600)

@@ -6,9 +6,9 @@ import re
 
 import pytest
 
-from tests.lab.checks import resolves, until
-from tests.lab.dns_client import a, ask
-from tests.lab.hosts import LabHost
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import resolves, until
+from tests.lab.programs.dns_client import a, ask
 
 _NOTHING: list[str] = []
 

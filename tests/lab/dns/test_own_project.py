@@ -3,11 +3,11 @@
 import pytest
 
 from tests.advice import decided
-from tests.lab.checks import until
 from tests.lab.compose import compose_plugin
 from tests.lab.dns.probes import list_findings
-from tests.lab.lookups import look_up, wait_for_answer
-from tests.lab.operations import address, start
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.lookups import look_up, wait_for_answer
+from tests.lab.helpers.operations import address, start
 
 _APP = "shop-app-1"
 _COMMON = """

@@ -10,12 +10,12 @@ from typing import Final, NamedTuple
 
 import pytest
 
-from tests.lab.checks import until
 from tests.lab.dns.comparison import FORWARDED, Asker, Question, recording_upstream
-from tests.lab.hosts import LabHost
-from tests.lab.ipv6 import address6
-from tests.lab.operations import address, networks, start
-from tests.lab.other_builds import OTHER, install_release
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.ipv6 import address6
+from tests.lab.helpers.operations import address, networks, start
+from tests.lab.helpers.other_builds import OTHER, install_release
 
 _TYPES: Final = ("A", "AAAA", "CNAME", "HTTPS", "MX", "NS", "PTR", "SRV", "TXT")
 _PAGE: Final = Path(__file__).parents[3] / "docs/reference/bridge-differences.md"

@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from functools import partial
 
-from tests.lab.checks import until
-from tests.lab.dns_client import a, ask
-from tests.lab.hosts import LabHost
-from tests.lab.operations import start
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import start
+from tests.lab.programs.dns_client import a, ask
 
 _DNS = "--dns=172.17.0.1 --dns-search=weave.local"
 

@@ -10,13 +10,13 @@ import dns.message
 import dns.query
 import pytest
 
-from tests.kernel.namespaces import call_in
-from tests.lab.checks import until
-from tests.lab.daemons import SYSTEMCTL, install_daemons
+from tests.kernel.harness.namespaces import call_in
 from tests.lab.dns.probes import assert_relaunch_loses_no_query, list_findings
-from tests.lab.hosts import LabHost
-from tests.lab.lookups import look_up, wait_for_answer
-from tests.lab.queries import find_pid
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.daemons import SYSTEMCTL, install_daemons
+from tests.lab.helpers.lookups import look_up, wait_for_answer
+from tests.lab.helpers.queries import find_pid
 
 _SERVER = "10.48.0.0"
 _DB = "10.48.0.77"

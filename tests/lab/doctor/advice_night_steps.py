@@ -5,16 +5,16 @@ from __future__ import annotations
 import re
 
 from tests.advice import accepted, decided
-from tests.lab.checks import until, wait_for_ping
 from tests.lab.compose import compose_plugin
 from tests.lab.doctor.advice_scene import NAMES, OUTSIDE, Scene, list_fixes, paste
 from tests.lab.doctor.advice_steps import assert_admits_peer, find_port
 from tests.lab.doctor.diagnosis import LIMIT_S, diagnose
 from tests.lab.examples.tutorial import ROOT
-from tests.lab.firewalls import install_firewalls, start_firewalld
-from tests.lab.hosts import LabHost
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.firewalls import install_firewalls, start_firewalld
+from tests.lab.helpers.operations import start
 from tests.lab.networks.shared import problems
-from tests.lab.operations import start
 from weave_cli.base.docker_service import RESTART_COST, STOP_EFFECT
 from weave_cli.base.names import BRIDGE_VETH_PREFIX, TUNNEL_DEVICE
 from weave_cli.router_api.report.address_conflicts import advise_on_overlap
@@ -35,7 +35,7 @@ from weave_cli.attach.address_fixes import advise_on_replacement
 from weave_cli.attach.address_use import list_used
 from weave_cli.base.settings import read_settings
 from weave_cli.deploy.status import read_report
-from weave_cli.engine.client import open_docker
+from weave_cli.engine.connection.client import open_docker
 settings = read_settings()
 client = open_docker(settings)
 (used,) = (entry for entry in list_used(client) if entry.is_fixed)

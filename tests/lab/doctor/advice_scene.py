@@ -8,9 +8,9 @@ from contextlib import contextmanager
 from typing import NamedTuple
 
 from tests.advice import accepted
-from tests.lab.checks import until
 from tests.lab.doctor.diagnosis import LIMIT_S, diagnose
-from tests.lab.hosts import Lab, LabHost
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.helpers.checks import until
 
 #: The two ends of the link between the host and the stranger.
 OUTSIDE, STRANGER = "10.199.18.1", "10.199.18.2"

@@ -6,7 +6,6 @@ import json
 import re
 
 from tests.advice import accepted, decided
-from tests.lab.checks import assert_refused, until
 from tests.lab.doctor.advice_scene import (
     STRANGER,
     Scene,
@@ -17,8 +16,9 @@ from tests.lab.doctor.advice_scene import (
 )
 from tests.lab.doctor.diagnosis import LIMIT_S
 from tests.lab.examples.tutorial import ROOT
-from tests.lab.firewalls import find_nft, run_nft
-from tests.lab.hosts import LabHost
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import assert_refused, until
+from tests.lab.helpers.firewalls import find_nft, run_nft
 from tests.lab.networks.shared import problems
 from weave_cli.base.names import SWARM_DRIVER, TEST_LABEL
 from weave_cli.base.settings import is_older

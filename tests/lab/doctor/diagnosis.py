@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 
 from tests.advice import accepted
-from tests.lab.checks import until
-from tests.lab.hosts import LabHost
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
 from weave_cli.base.fixes import RUN
 
 LIMIT_S = 240

@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Final
 
 from tests.advice import decided
-from tests.lab.checks import ping, until
 from tests.lab.doctor.diagnosis import LIMIT_S, diagnose
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.operations import start
-from tests.lab.queries import ask_router
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.helpers.checks import ping, until
+from tests.lab.helpers.operations import start
+from tests.lab.helpers.queries import ask_router
 
 #: docs/guides/monitoring.md states 30 s.
 _DELAY_S: Final = 60

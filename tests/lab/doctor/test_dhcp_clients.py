@@ -3,11 +3,11 @@
 import re
 
 from tests.advice import decided
-from tests.lab import debian
-from tests.lab.checks import until, wait_for_ping
 from tests.lab.doctor.diagnosis import LIMIT_S, diagnose
+from tests.lab.harness import debian
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.operations import start
 from tests.lab.needs import CACHE
-from tests.lab.operations import start
 
 _ROOT = CACHE / "dhcpcd"
 _DHCPCD = f"{_ROOT}/usr/sbin/dhcpcd"

@@ -6,8 +6,8 @@ from contextlib import contextmanager
 import pytest
 
 from tests.advice import decided
-from tests.lab.checks import until
 from tests.lab.doctor.diagnosis import LIMIT_S, diagnose
+from tests.lab.helpers.checks import until
 from weave_cli.base.names import TEST_LABEL
 
 _WARNED, _FAILED = 10, 11

@@ -2,9 +2,9 @@
 
 import time
 
-from tests.lab.checks import until
 from tests.lab.doctor.diagnosis import LIMIT_S, diagnose, find_fix
-from tests.lab.operations import start
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import start
 from weave_cli.plugin.docker_networks import _RECHECK_S
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.lab.checks import until
+from tests.lab.helpers.checks import until
 
 
 @pytest.mark.night

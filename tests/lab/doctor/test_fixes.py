@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 
 from tests.advice import accepted, decided
-from tests.lab.checks import until
-from tests.lab.copies import copy_host
 from tests.lab.doctor.diagnosis import LIMIT_S, diagnose, find_fix
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.operations import address, report, start, wait_for_connections, write_password
-from tests.lab.systemd import boot_with_systemd
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.harness.systemd import boot_with_systemd
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.copies import copy_host
+from tests.lab.helpers.operations import address, report, start, wait_for_connections, write_password
 from weave_cli.base.names import CONTENT_LABEL, image_name
 
 #: One option of each daemon.

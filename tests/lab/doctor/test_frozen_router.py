@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 from typing import Final
 
-from tests.lab.checks import until
-from tests.lab.hosts import LabHost
-from tests.lab.operations import at_once
-from tests.lab.queries import find_pid
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import at_once
+from tests.lab.helpers.queries import find_pid
 
 _COMMANDS: Final = ("status", "status connections", "status -o json", "doctor", "doctor -o json")
 #: Their output is part of a `docker run`, which would go on without it.

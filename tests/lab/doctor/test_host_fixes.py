@@ -7,15 +7,15 @@ import json
 import pytest
 
 from tests.advice import accepted, fill_in
-from tests.lab.checks import until
-from tests.lab.daemons import add_resolvectl, install_daemons, start_resolved
 from tests.lab.doctor.diagnosis import LIMIT_S, diagnose
-from tests.lab.firewalls import firewalls_on, start_firewalld
-from tests.lab.hosts import LabHost
-from tests.lab.operations import start
-from tests.lab.systemd import boot_with_systemd
+from tests.lab.harness.hosts import LabHost
+from tests.lab.harness.systemd import boot_with_systemd
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.daemons import add_resolvectl, install_daemons, start_resolved
+from tests.lab.helpers.firewalls import firewalls_on, start_firewalld
+from tests.lab.helpers.operations import start
 from weave_cli.base.settings import is_older
-from weave_cli.deploy.host_config import CONFIG_FILE
+from weave_cli.deploy.config.host_config import CONFIG_FILE
 
 pytestmark = pytest.mark.night
 

@@ -1,11 +1,11 @@
 """Doctor names containers whose own settings cut them off from those on another host."""
 
 from tests.advice import decided
-from tests.lab.checks import until
 from tests.lab.doctor.diagnosis import diagnose
-from tests.lab.lookups import wait_for_answer
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.lookups import wait_for_answer
+from tests.lab.helpers.operations import list_problems, start
 from tests.lab.networks.hubs import AS_HUB, AS_SPOKE, EDGE, create_edge, find_member
-from tests.lab.operations import list_problems, start
 
 _RUN = "docker run -d --init"
 

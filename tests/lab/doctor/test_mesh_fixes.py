@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 
 from tests.advice import accepted, decided
-from tests.lab.checks import until, wait_for_ping
-from tests.lab.copies import copy_disk
 from tests.lab.doctor.diagnosis import LIMIT_S, diagnose, find_fix
-from tests.lab.hosts import LabHost
-from tests.lab.operations import address, names, report, start, wait_for_connections
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.copies import copy_disk
+from tests.lab.helpers.operations import address, names, report, start, wait_for_connections
 from weave_cli.net.roles import HUB_OPTION
 from weave_cli.router_api.report.host_states import list_hosts
 

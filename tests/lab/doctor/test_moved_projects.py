@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.lab.checks import until
 from tests.lab.discovery.discovery_client import discovering, wait_for_containers
 from tests.lab.doctor.diagnosis import diagnose
-from tests.lab.operations import address
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import address
 
 _RUN = "docker run -d --init"
 _IDLE = "busybox sleep 1d"

@@ -6,11 +6,11 @@ import re
 
 import pytest
 
-from tests.lab.checks import assert_refused, until, wait_for_ping
 from tests.lab.doctor.diagnosis import find_fix
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.operations import report, start
-from tests.lab.shell import Result
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.harness.shell import Result
+from tests.lab.helpers.checks import assert_refused, until, wait_for_ping
+from tests.lab.helpers.operations import report, start
 from weave_cli.router_api.report.host_states import list_hosts
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.advice import decided
-from tests.lab.hosts import LabHost
+from tests.lab.harness.hosts import LabHost
 from tests.unit.base.test_fixes import NAMES, make_fix
 from weave_cli.cli.output.wrapping import wrap_fix
 

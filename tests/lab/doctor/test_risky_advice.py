@@ -14,7 +14,7 @@ from tests.lab.doctor.advice_scene import (
 )
 from tests.lab.doctor.diagnosis import LIMIT_S
 from tests.lab.doctor.risky_advice import NIGHT_ROWS, ROWS, Row
-from tests.lab.hosts import Lab, LabHost
+from tests.lab.harness.hosts import Lab, LabHost
 
 
 def follow(scene: Scene, rows: tuple[Row, ...]) -> None:

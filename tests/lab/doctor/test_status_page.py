@@ -15,11 +15,11 @@ from pytest_mock import MockerFixture
 from tests.fakes.api_router import ApiRouter
 from tests.fakes.container_reports import make_container
 from tests.fakes.mesh_reports import mesh_report, name_of
-from tests.kernel.namespaces import Underlay, call_in
-from tests.lab.browser import Page, open_page
-from tests.lab.checks import until
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.operations import at_once, start
+from tests.kernel.harness.namespaces import Underlay, call_in
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.helpers.browser import Page, open_page
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import at_once, start
 from weave_cli.router_api.container_records import Health
 from weave_cli.router_api.report.reports import Report
 

@@ -7,11 +7,11 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final
 
-from tests.lab.checks import ping, until, wait_for_ping
 from tests.lab.doctor.diagnosis import diagnose
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.operations import start, wait_for_connections, write_password
-from tests.lab.queries import ask_router, find_pid
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.helpers.checks import ping, until, wait_for_ping
+from tests.lab.helpers.operations import start, wait_for_connections, write_password
+from tests.lab.helpers.queries import ask_router, find_pid
 
 #: docs/guides/monitoring.md states this delay.
 _DELAY_S: Final = 30

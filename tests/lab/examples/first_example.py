@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from tests.lab.checks import until, wait_for_ping
-from tests.lab.hosts import LabHost
-from tests.lab.operations import report, start
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.operations import report, start
 
 
 def check_names_and_status(host1: LabHost, host2: LabHost) -> None:

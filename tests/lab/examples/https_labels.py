@@ -6,12 +6,12 @@ import json
 from collections.abc import Mapping
 from typing import Final
 
-from tests.lab.checks import until
 from tests.lab.discovery.traefik import start_site
 from tests.lab.doctor.diagnosis import find_fix
 from tests.lab.examples.https_project import in_project
 from tests.lab.examples.internet import Internet
-from tests.lab.hosts import LabHost
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
 
 #: Each is a router, and the first part of a public DNS name.
 SITES: Final = ("protected", "tls", "resolver", "file")

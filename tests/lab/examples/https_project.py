@@ -8,14 +8,14 @@ import shutil
 from functools import partial
 from typing import Final
 
-from tests.lab import conda_forge
-from tests.lab.checks import until
 from tests.lab.compose import compose_plugin, shop_images
 from tests.lab.compose.shop import DOCS
 from tests.lab.examples.internet import Internet
-from tests.lab.hosts import LabHost
+from tests.lab.harness import conda_forge
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import networks
 from tests.lab.needs import CACHE
-from tests.lab.operations import networks
 
 GUIDE: Final = (DOCS / "guides/https.md").read_text()
 PROJECT: Final = "/var/lib/project"

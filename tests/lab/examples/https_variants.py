@@ -7,17 +7,17 @@ import re
 import socket
 from typing import Final
 
-from tests.lab.checks import until
 from tests.lab.compose import shop_images
 from tests.lab.compose.shop import DOCS
 from tests.lab.discovery.discovery_client import list_containers
 from tests.lab.discovery.traefik import start_site
 from tests.lab.examples.https_project import PROJECT, in_project, replace_in_file
 from tests.lab.examples.internet import Internet
-from tests.lab.hosts import LabHost
-from tests.lab.isolation_probes import Namespace
-from tests.lab.lookups import look_up, wait_for_answer
-from tests.lab.operations import address
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.isolation_probes import Namespace
+from tests.lab.helpers.lookups import look_up, wait_for_answer
+from tests.lab.helpers.operations import address
 
 _PAGE: Final = (DOCS / "guides/https-variants.md").read_text()
 _GAME_PORT: Final = 7000

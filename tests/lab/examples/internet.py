@@ -8,9 +8,9 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Final
 
-from tests.lab import debian
-from tests.lab.checks import until
-from tests.lab.hosts import LabHost
+from tests.lab.harness import debian
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
 from tests.lab.needs import CACHE
 
 _ROOT: Final = CACHE / "pebble"

@@ -8,13 +8,13 @@ import socket
 import time
 from typing import Final
 
-from tests.lab.checks import until
-from tests.lab.hosts import LabHost
-from tests.lab.ipv6 import read_mtu
-from tests.lab.isolation_probes import Namespace, send_as_user
-from tests.lab.lookups import look_up, wait_for_answer
-from tests.lab.operations import address, networks, wait_for_connections
-from tests.lab.queries import enter
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.ipv6 import read_mtu
+from tests.lab.helpers.isolation_probes import Namespace, send_as_user
+from tests.lab.helpers.lookups import look_up, wait_for_answer
+from tests.lab.helpers.operations import address, networks, wait_for_connections
+from tests.lab.helpers.queries import enter
 from weave_cli.host.netlink.links import dump_links
 
 #: What home's own name server answers.

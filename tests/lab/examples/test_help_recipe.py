@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 
-from tests.lab.checks import until
-from tests.lab.hosts import LabHost
-from tests.lab.operations import names
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import names
 
 
 def test_the_recipe_of_the_help(joined_pair: tuple[LabHost, LabHost]) -> None:

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import re
 
-from tests.lab.checks import until, wait_for_ping
 from tests.lab.doctor.diagnosis import diagnose
 from tests.lab.examples.tutorial import ROOT
-from tests.lab.firewalls import firewalls_on
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.ipv6 import DNS
-from tests.lab.nat import translating
-from tests.lab.operations import start
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.firewalls import firewalls_on
+from tests.lab.helpers.ipv6 import DNS
+from tests.lab.helpers.nat import translating
+from tests.lab.helpers.operations import start
 
 
 def read_ufw_rules() -> str:

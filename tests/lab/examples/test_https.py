@@ -12,7 +12,6 @@ from typing import Final
 
 import pytest
 
-from tests.lab.checks import until
 from tests.lab.compose import compose_plugin
 from tests.lab.compose.shop import DOCS
 from tests.lab.doctor.diagnosis import find_fix
@@ -29,12 +28,13 @@ from tests.lab.examples.https_project import (
     start_existing_project,
 )
 from tests.lab.examples.internet import Internet, internet_beside
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.isolation_probes import Namespace
-from tests.lab.nat import translating
-from tests.lab.operations import list_problems
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.isolation_probes import Namespace
+from tests.lab.helpers.nat import translating
+from tests.lab.helpers.operations import list_problems
+from tests.lab.helpers.queries import enter, find_pid
 from tests.lab.peers.health import wait_until_ok
-from tests.lab.queries import enter, find_pid
 
 _BLOG: Final = "/var/lib/blog"
 #: Longer than Traefik's default `readTimeout` of 60 s.

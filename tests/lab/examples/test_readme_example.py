@@ -12,9 +12,9 @@ import pytest
 from tests.lab import demo
 from tests.lab.examples.first_example import check_names_and_status
 from tests.lab.examples.tutorial import ROOT
-from tests.lab.hosts import LabHost
-from tests.lab.operations import at_once, wait_for_connections
-from tests.lab.terminal import Terminal
+from tests.lab.harness.hosts import LabHost
+from tests.lab.harness.terminal import Terminal
+from tests.lab.helpers.operations import at_once, wait_for_connections
 
 _CONTAINER: Final = "root@container:/#"
 #: Not for lab hosts, which have weave already. tests/packaging/test_pipx.py runs the first of these.

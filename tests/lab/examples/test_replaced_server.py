@@ -8,7 +8,6 @@ from typing import Final
 import pytest
 
 from tests.advice import decided
-from tests.lab.checks import until
 from tests.lab.compose.shop import DOCS
 from tests.lab.doctor.diagnosis import find_fix
 from tests.lab.examples.https_project import (
@@ -19,8 +18,9 @@ from tests.lab.examples.https_project import (
     start_existing_project,
 )
 from tests.lab.examples.internet import Internet, internet_beside
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.nat import translating
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.nat import translating
 from tests.lab.peers.health import wait_until_ok
 
 _STARTS: Final = "docker inspect -f '{{.Name}} {{.State.StartedAt}}' $(docker ps -q)"

@@ -14,15 +14,15 @@ from typing import Final
 
 import pytest
 
-from tests.lab import conda_forge
-from tests.lab.checks import resolves, until
 from tests.lab.compose import compose_plugin, shop_images
 from tests.lab.examples.tutorial import ROOT, read_steps
-from tests.lab.hosts import LabHost
+from tests.lab.harness import conda_forge
+from tests.lab.harness.hosts import LabHost
+from tests.lab.harness.systemd import boot_with_systemd
+from tests.lab.harness.terminal import Terminal
+from tests.lab.helpers.checks import resolves, until
+from tests.lab.helpers.operations import address, at_once, names, wait_for_connections
 from tests.lab.needs import CACHE
-from tests.lab.operations import address, at_once, names, wait_for_connections
-from tests.lab.systemd import boot_with_systemd
-from tests.lab.terminal import Terminal
 
 _TOKEN: Final = "weave1_..."
 #: Tokens, container IDs and addresses differ between runs.

@@ -2,7 +2,7 @@
 
 import re
 
-from tests.lab import used_host
+from tests.lab.harness import used_host
 
 #: Docker logs each retry of a call to a missing plugin, for 15 s.
 _RETRY = re.compile("Unable to (?:locate|connect to) plugin")

@@ -1,10 +1,10 @@
 """Follows the guide to backups on a running host."""
 
-from tests.lab.checks import until
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import address, report, start
+from tests.lab.helpers.stored_config import CONFIG
 from tests.lab.launch.containers import LIMIT_S, run
-from tests.lab.operations import address, report, start
 from tests.lab.peers.test_rented_server import read_guide
-from tests.lab.stored_config import CONFIG
 
 _HEADING = "Restoring a host from a backup"
 

@@ -2,10 +2,10 @@
 
 import re
 
-from tests.lab.checks import until, wait_for_ping
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.operations import address, list_problems, report, start
+from tests.lab.helpers.stored_config import read_config
 from tests.lab.launch.containers import LIMIT_S
-from tests.lab.operations import address, list_problems, report, start
-from tests.lab.stored_config import read_config
 
 
 def wait_for_daemon(name, level):

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 
-from tests.lab.checks import assert_refused
-from tests.lab.hosts import AS_DOCKER_USER, Lab, LabHost
-from tests.lab.operations import report, start
+from tests.lab.harness.hosts import AS_DOCKER_USER, Lab, LabHost
+from tests.lab.helpers.checks import assert_refused
+from tests.lab.helpers.operations import report, start
 
 _NEW_MESH = "weave launch --encrypt"
 _JOIN = "weave launch --join TOKEN"

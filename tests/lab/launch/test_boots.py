@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 
 from tests.lab.bridge.engine_config import MTU, bridge_defaults, configure, inspect_gateway
-from tests.lab.checks import until, wait_for_ping
 from tests.lab.compose import compose_plugin
+from tests.lab.harness.systemd import boot_with_systemd
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.operations import at_once, launch_invited, list_problems
 from tests.lab.launch.containers import DAEMONS, LIMIT_S, RUN, SLEEP, list_running, run
-from tests.lab.operations import at_once, launch_invited, list_problems
-from tests.lab.systemd import boot_with_systemd
 from weave_cli.base.settings import is_older
 
 _EXAMPLE = Path(__file__).parents[3] / "docs/examples/https/home"

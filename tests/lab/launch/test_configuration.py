@@ -4,11 +4,11 @@ import json
 
 import pytest
 
-from tests.lab.checks import until, wait_for_ping
-from tests.lab.hosts import AS_DOCKER_USER
+from tests.lab.harness.hosts import AS_DOCKER_USER
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.operations import report, start, wait_for_connections, write_password
+from tests.lab.helpers.stored_config import CONFIG, PRUNE, STATE, read_config, read_effective
 from tests.lab.launch.containers import DAEMONS, LIMIT_S, list_replaced, list_running
-from tests.lab.operations import report, start, wait_for_connections, write_password
-from tests.lab.stored_config import CONFIG, PRUNE, STATE, read_config, read_effective
 
 pytestmark = pytest.mark.night
 

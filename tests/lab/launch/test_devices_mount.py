@@ -1,8 +1,8 @@
 """An encrypting router may tune its devices in /sys, and launches as well where it may not."""
 
+from tests.lab.harness.systemd import boot_with_systemd
+from tests.lab.helpers.queries import ask_router
 from tests.lab.launch.containers import run
-from tests.lab.queries import ask_router
-from tests.lab.systemd import boot_with_systemd
 from weave_cli.base.names import VIRTUAL_DEVICES, VIRTUAL_DEVICES_MOUNT
 
 #: A runtime that refuses the mount when the container starts, as a security module would.

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.lab.hosts import LabHost
-from tests.lab.remote_docker import listening
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.remote_docker import listening
 
 
 def test_launch_warns_and_commands_bypass_the_proxy(host: LabHost) -> None:

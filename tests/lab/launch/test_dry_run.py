@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from tests.lab.hosts import LabHost
+from tests.lab.harness.hosts import LabHost
 
 TwoHosts = tuple[LabHost, LabHost]
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from tests.lab import busybox
-from tests.lab.checks import wait_for_ping
-from tests.lab.hosts import AS_DOCKER_USER, LabHost
-from tests.lab.operations import address
+from tests.lab.harness import busybox
+from tests.lab.harness.hosts import AS_DOCKER_USER, LabHost
+from tests.lab.helpers.checks import wait_for_ping
+from tests.lab.helpers.operations import address
 
 
 @pytest.fixture

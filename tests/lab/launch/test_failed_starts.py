@@ -3,11 +3,11 @@
 import pytest
 
 from tests.advice import decided
-from tests.lab.checks import until, wait_for_ping
 from tests.lab.doctor.diagnosis import find_fix
+from tests.lab.harness.matrix import on_engines
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.operations import address
 from tests.lab.launch.containers import LIMIT_S, RUN, SLEEP, find_state_file, list_running, run
-from tests.lab.matrix import on_engines
-from tests.lab.operations import address
 from weave_cli.engine.event_log import MAX_EVENTS
 
 _DAEMONS = {"weave", "weaveplugin"}

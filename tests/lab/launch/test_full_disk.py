@@ -6,10 +6,10 @@ from typing import Final
 
 import pytest
 
-from tests.lab.checks import resolves, until, wait_for_ping
 from tests.lab.discovery.discovery_client import wait_for_containers
-from tests.lab.hosts import LabHost
-from tests.lab.operations import list_problems, report, start, wait_for_connections
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import resolves, until, wait_for_ping
+from tests.lab.helpers.operations import list_problems, report, start, wait_for_connections
 
 _SMALL: Final = "docker volume create -o type=tmpfs -o device=tmpfs -o o=size=16m weavedb"
 

@@ -4,9 +4,9 @@ import re
 
 import pytest
 
+from tests.lab.helpers.operations import start
 from tests.lab.launch.containers import LIMIT_S, run
 from tests.lab.launch.interrupted_changes import check_recovers, wait_for_daemon
-from tests.lab.operations import start
 from tests.prerequisites import require
 
 #: The host's whole disk, which also holds its stored configuration, is one tmpfs.

@@ -9,12 +9,12 @@ from typing import Final
 
 import pytest
 
-from tests.lab import debian
-from tests.lab.checks import ping, until
 from tests.lab.compose import compose_plugin
-from tests.lab.hosts import LabHost
-from tests.lab.matrix import on_engines
-from tests.lab.operations import address, start
+from tests.lab.harness import debian
+from tests.lab.harness.hosts import LabHost
+from tests.lab.harness.matrix import on_engines
+from tests.lab.helpers.checks import ping, until
+from tests.lab.helpers.operations import address, start
 
 _RENAMING: Final = "    networks: {default: {driver_opts: {com.docker.network.endpoint.ifname: eth0}}}\n"
 _PAGE: Final = Path(__file__).parents[3] / "docs/reference/compose.md"

@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab.checks import assert_refused
+from tests.lab.helpers.checks import assert_refused
+from tests.lab.helpers.operations import list_problems, report, start, wait_for_connections
+from tests.lab.helpers.stored_config import CONFIG
 from tests.lab.launch.containers import LIMIT_S
-from tests.lab.operations import list_problems, report, start, wait_for_connections
-from tests.lab.stored_config import CONFIG
 
 pytestmark = pytest.mark.night
 

@@ -8,14 +8,14 @@ from pathlib import Path
 import pytest
 
 from tests.lab.bridge.multicast_hosts import find_network
-from tests.lab.checks import until
-from tests.lab.daemons import install_daemons
 from tests.lab.dns.filtering_resolver import BLOCKED, start_filter
 from tests.lab.dns.probes import list_findings
 from tests.lab.examples.tutorial import read_steps
-from tests.lab.guests import ADD_GUESTS, guests_connect, list_open_paths
-from tests.lab.host_snapshot import take_snapshot
-from tests.lab.systemd import boot_with_systemd
+from tests.lab.harness.systemd import boot_with_systemd
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.daemons import install_daemons
+from tests.lab.helpers.guests import ADD_GUESTS, guests_connect, list_open_paths
+from tests.lab.helpers.host_snapshot import take_snapshot
 
 _PAGE = Path(__file__).parents[3] / "docs/reference/host-network.md"
 _RUN = "docker run -d --init --restart=always"

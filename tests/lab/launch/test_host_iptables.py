@@ -4,10 +4,10 @@ import subprocess
 
 import pytest
 
-from tests.lab import debian
-from tests.lab.checks import until
 from tests.lab.doctor.diagnosis import diagnose, find_fix
-from tests.lab.remote_docker import listening
+from tests.lab.harness import debian
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.remote_docker import listening
 from weave_cli.base.names import image_name
 
 pytestmark = pytest.mark.night

@@ -10,12 +10,12 @@ from typing import Final
 
 import pytest
 
-from tests.lab import cleanup
-from tests.lab.checks import until
-from tests.lab.hosts import LabHost
-from tests.lab.operations import report
-from tests.lab.queries import enter
-from tests.lab.shell import Result
+from tests.lab.harness import cleanup
+from tests.lab.harness.hosts import LabHost
+from tests.lab.harness.shell import Result
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import report
+from tests.lab.helpers.queries import enter
 
 pytestmark = pytest.mark.night
 

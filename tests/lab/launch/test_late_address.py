@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from tests.lab.checks import until, wait_for_ping
+from tests.lab.harness.systemd import boot_with_systemd
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.operations import address, list_problems, report, start, wait_for_connections
 from tests.lab.launch.containers import LIMIT_S, run
-from tests.lab.operations import address, list_problems, report, start, wait_for_connections
-from tests.lab.systemd import boot_with_systemd
 
 pytestmark = pytest.mark.night
 

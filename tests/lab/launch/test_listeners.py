@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from tests.lab.checks import until, wait_for_ping
-from tests.lab.dns_client import a, ask
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.ipv6 import wait_for_overlays
-from tests.lab.operations import list_problems, start
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.ipv6 import wait_for_overlays
+from tests.lab.helpers.operations import list_problems, start
+from tests.lab.programs.dns_client import a, ask
 
 pytestmark = pytest.mark.night
 
@@ -67,7 +67,7 @@ def test_other_machines_get_recursion_on_request_only(two_hosts: tuple[LabHost, 
     questions = [a(name, how) for name in ("www.example.com.", "db.weave.local.") for how in ("udp", "tcp")]
     resolved = [("NOERROR", ["192.0.2.9"])] * 2 + [("NOERROR", ["10.9.9.9"])] * 2
     host.run("cp /etc/resolv.conf /etc/resolv.before && echo nameserver 127.0.0.9 >/etc/resolv.conf")
-    upstream = host.run("python -m tests.lab.dns_client serve 127.0.0.9 >/dev/null 2>&1 & echo $!")
+    upstream = host.run("python -m tests.lab.programs.dns_client serve 127.0.0.9 >/dev/null 2>&1 & echo $!")
     try:
         assert "WEAVE-DNS-GUARD" in host.run("weave launch-router && iptables -S", timeout=120)
         host.run("weave dns-add 10.9.9.9 -h db.weave.local")

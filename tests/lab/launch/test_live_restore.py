@@ -2,13 +2,13 @@
 
 import pytest
 
-from tests.lab.checks import until, wait_for_ping
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.operations import names, start
+from tests.lab.helpers.queries import find_pid
+from tests.lab.helpers.remote_docker import has_no_helper
+from tests.lab.helpers.stored_config import CONFIG
 from tests.lab.launch.containers import DAEMONS, LIMIT_S, ON_SHOP, RUN, SLEEP, run
 from tests.lab.launch.interrupted_changes import check_recovers, wait_for_daemon
-from tests.lab.operations import names, start
-from tests.lab.queries import find_pid
-from tests.lab.remote_docker import has_no_helper
-from tests.lab.stored_config import CONFIG
 from weave_cli.cli.forward.frames import SILENCE_LIMIT_S
 
 

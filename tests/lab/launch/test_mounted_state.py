@@ -1,7 +1,7 @@
 """`weave reset` completes although the user has mounted the places in which weave stores its state."""
 
 from tests.lab.launch.after_reset import assert_nothing_left
-from weave_cli.deploy.host_config import CONFIG_DIRECTORY
+from weave_cli.deploy.config.host_config import CONFIG_DIRECTORY
 
 
 def test_reset_empties_what_it_cannot_remove(spare_host):

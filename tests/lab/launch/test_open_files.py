@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.lab.checks import until, wait_for_ping
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.queries import find_pid
 from tests.lab.launch.containers import SLEEP, run
-from tests.lab.queries import find_pid
 
 _SILENT = ("127.0.0.61", "127.0.0.62", "127.0.0.63")
 _HARD_LIMIT = 512
@@ -37,7 +37,7 @@ def test_containers_start_and_a_peer_joins_while_all_pools_are_full(spare_pair):
 
 def _silence_name_servers(host):
     for address in _SILENT:
-        host.run(f"python -m tests.lab.dns_client serve {address} silent >/dev/null 2>&1 &")
+        host.run(f"python -m tests.lab.programs.dns_client serve {address} silent >/dev/null 2>&1 &")
     host.run("cat >/etc/resolv.conf", stdin="".join(f"nameserver {address}\n" for address in _SILENT))
 
 
@@ -45,7 +45,7 @@ def _check_under_flood(one, two):
     for name in _NETWORKS:
         one.run(f"weave network create {name} && weave discovery enable {name}")
     sockets = " ".join(f"/var/lib/weave-discovery/{name}/docker.sock" for name in _NETWORKS)
-    one.run(f"python -m tests.lab.flood {sockets} >/run/flood 2>&1 &")
+    one.run(f"python -m tests.lab.programs.flood {sockets} >/run/flood 2>&1 &")
     until(lambda: one.run("cat /run/flood") == "full", 60, "the pools are full")
 
     for name in _NETWORKS:

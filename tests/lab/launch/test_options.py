@@ -5,9 +5,9 @@ import re
 
 import pytest
 
-from tests.lab.checks import until, wait_for_ping
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.operations import report, start
 from tests.lab.launch.containers import LIMIT_S, run
-from tests.lab.operations import report, start
 
 pytestmark = pytest.mark.night
 

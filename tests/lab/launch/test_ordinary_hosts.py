@@ -9,11 +9,11 @@ from typing import Final
 
 import pytest
 
-from tests.lab import debian
-from tests.lab.checks import until
-from tests.lab.daemons import AVAHI, install_daemons, start_avahi
-from tests.lab.hosts import LabHost
-from tests.lab.operations import wait_for_connections
+from tests.lab.harness import debian
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.daemons import AVAHI, install_daemons, start_avahi
+from tests.lab.helpers.operations import wait_for_connections
 from weave_cli.base.names import image_name
 
 pytestmark = pytest.mark.night

@@ -4,11 +4,11 @@ import json
 
 import pytest
 
-from tests.lab.checks import until
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import address, list_problems, report, wait_for_connections, write_password
+from tests.lab.helpers.stored_config import STATE
 from tests.lab.launch.containers import DAEMONS, LIMIT_S, list_running, run
-from tests.lab.operations import address, list_problems, report, wait_for_connections, write_password
-from tests.lab.recreate import RECREATE
-from tests.lab.stored_config import STATE
+from tests.lab.programs.recreate import RECREATE
 
 pytestmark = pytest.mark.night
 

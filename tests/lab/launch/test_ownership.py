@@ -2,10 +2,10 @@
 
 import json
 
-from tests.lab.checks import assert_refused, until, wait_for_ping
+from tests.lab.harness.matrix import on_engines
+from tests.lab.harness.systemd import boot_with_systemd
+from tests.lab.helpers.checks import assert_refused, until, wait_for_ping
 from tests.lab.launch.containers import LIMIT_S, RUN, SLEEP, list_running, run
-from tests.lab.matrix import on_engines
-from tests.lab.systemd import boot_with_systemd
 
 _IN_VOLUME = "docker run --rm --net=none -v weavedb:/data busybox"
 _BOUND = "/var/lib/own-data"

@@ -4,12 +4,12 @@ import json
 
 import pytest
 
-from tests.lab.checks import until
-from tests.lab.hosts import AS_DOCKER_USER
+from tests.lab.harness.hosts import AS_DOCKER_USER
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.queries import find_pid
+from tests.lab.helpers.remote_docker import has_no_helper
+from tests.lab.helpers.stored_config import STATE
 from tests.lab.launch.containers import DAEMONS, run
-from tests.lab.queries import find_pid
-from tests.lab.remote_docker import has_no_helper
-from tests.lab.stored_config import STATE
 
 
 @pytest.mark.guarantees(

@@ -4,11 +4,11 @@ import json
 
 import pytest
 
-from tests.lab.checks import assert_refused, until, wait_for_ping
+from tests.lab.harness.matrix import on_engines
+from tests.lab.helpers.checks import assert_refused, until, wait_for_ping
+from tests.lab.helpers.operations import address, start
+from tests.lab.helpers.stored_config import LOSE_VOLUME
 from tests.lab.launch.containers import RUN, SLEEP, run
-from tests.lab.matrix import on_engines
-from tests.lab.operations import address, start
-from tests.lab.stored_config import LOSE_VOLUME
 
 
 def read_networks(host):

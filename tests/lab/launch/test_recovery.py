@@ -6,11 +6,11 @@ import re
 import pytest
 
 from tests.advice import decided
-from tests.lab.checks import assert_refused, until
+from tests.lab.helpers.checks import assert_refused, until
+from tests.lab.helpers.operations import report, start, wait_for_connections
+from tests.lab.helpers.stored_config import CONFIG
 from tests.lab.launch.containers import LIMIT_S, run
 from tests.lab.launch.interrupted_changes import check_recovers, list_levels, wait_for_daemon
-from tests.lab.operations import report, start, wait_for_connections
-from tests.lab.stored_config import CONFIG
 
 _FILE = f"{CONFIG}/config.json"
 

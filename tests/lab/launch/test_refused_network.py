@@ -1,6 +1,6 @@
 """A launch does not wait for a default network that Docker refuses."""
 
-from tests.lab.checks import assert_refused, until
+from tests.lab.helpers.checks import assert_refused, until
 from tests.lab.launch.containers import DAEMONS, LIMIT_S, list_running, run
 
 _SOCKET = "/run/docker/plugins/policy.sock"

@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from tests.lab.checks import until, wait_for_ping
 from tests.lab.doctor.diagnosis import LIMIT_S, diagnose
-from tests.lab.operations import report, start, wait_for_connections
-from tests.lab.stored_config import CONFIG
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.operations import report, start, wait_for_connections
+from tests.lab.helpers.stored_config import CONFIG
 
 pytestmark = pytest.mark.night
 

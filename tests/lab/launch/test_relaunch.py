@@ -6,10 +6,10 @@ import re
 
 import pytest
 
-from tests.lab.checks import assert_refused, until, wait_for_ping
-from tests.lab.hosts import LabHost
-from tests.lab.operations import address, at_once, launch_joined, wait_for_connections
-from tests.lab.stored_config import LOSE_VOLUME
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import assert_refused, until, wait_for_ping
+from tests.lab.helpers.operations import address, at_once, launch_joined, wait_for_connections
+from tests.lab.helpers.stored_config import LOSE_VOLUME
 
 pytestmark = pytest.mark.night
 

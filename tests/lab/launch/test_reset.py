@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.lab.checks import assert_refused
+from tests.lab.helpers.checks import assert_refused
+from tests.lab.helpers.operations import at_once
 from tests.lab.launch.after_reset import assert_nothing_left
 from tests.lab.launch.containers import RUN, SLEEP, run
-from tests.lab.operations import at_once
 
 pytestmark = pytest.mark.night
 

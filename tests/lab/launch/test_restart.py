@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.lab.checks import until, wait_for_ping
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.operations import address, report, start, wait_for_connections
+from tests.lab.helpers.queries import find_pid
 from tests.lab.launch.containers import LIMIT_S, ON_SHOP, RUN, SLEEP, list_running, run
-from tests.lab.operations import address, report, start, wait_for_connections
-from tests.lab.queries import find_pid
 
 
 def kill_and_wait(host, daemon):

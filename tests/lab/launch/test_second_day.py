@@ -2,11 +2,11 @@
 
 import pytest
 
-from tests.lab.checks import assert_refused, wait_for_ping
+from tests.lab.helpers.checks import assert_refused, wait_for_ping
+from tests.lab.helpers.operations import address, report, start, wait_for_connections
+from tests.lab.helpers.stored_config import PRUNE
 from tests.lab.launch.after_reset import assert_nothing_left
 from tests.lab.launch.containers import ON_SHOP, RUN, SLEEP, list_replaced, list_running, run
-from tests.lab.operations import address, report, start, wait_for_connections
-from tests.lab.stored_config import PRUNE
 
 _LIST_STATE = "docker ps -aq; docker network ls -q; ls /run/docker/plugins"
 

@@ -4,12 +4,12 @@ import json
 
 import pytest
 
-from tests.lab.checks import assert_refused, until, wait_for_ping
+from tests.lab.harness.systemd import boot_with_systemd
+from tests.lab.helpers.checks import assert_refused, until, wait_for_ping
+from tests.lab.helpers.operations import address, report, start
 from tests.lab.launch.backups import check_restoration
 from tests.lab.launch.containers import LIMIT_S, ON_SHOP, RUN, SLEEP, list_running, run
 from tests.lab.launch.interrupted_changes import check_recovers, wait_for_daemon
-from tests.lab.operations import address, report, start
-from tests.lab.systemd import boot_with_systemd
 
 _UNITS = "/etc/systemd/system/weave-router.service /etc/systemd/system/weave-plugin.s*"
 _LIST_FILES = f"ls {_UNITS} /var/lib/weave-service"

@@ -6,11 +6,11 @@ from contextlib import closing
 
 import pytest
 
-from tests.lab import cleanup
-from tests.lab.checks import assert_refused, until
+from tests.lab.harness import cleanup
+from tests.lab.harness.systemd import boot_with_systemd
+from tests.lab.helpers.checks import assert_refused, until
+from tests.lab.helpers.operations import address
 from tests.lab.launch.containers import RUN, SLEEP, run
-from tests.lab.operations import address
-from tests.lab.systemd import boot_with_systemd
 
 _CLIENTS = 3
 _RESTARTS = 4

@@ -9,10 +9,10 @@ from typing import Final
 import pytest
 
 from tests.advice import decided
-from tests.lab import debian
-from tests.lab.checks import until
-from tests.lab.hosts import LabHost
-from tests.lab.remote_docker import listening
+from tests.lab.harness import debian
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.remote_docker import listening
 
 pytestmark = pytest.mark.night
 
@@ -80,7 +80,7 @@ def test_a_pool_in_the_range_is_refused_and_the_fix_works(spare_host: LabHost) -
 
 
 def test_a_macos_client_controls_a_remote_host(host: LabHost) -> None:
-    weave = "DOCKER_HOST=tcp://127.0.0.1:2375 python -m tests.lab.macos_client"
+    weave = "DOCKER_HOST=tcp://127.0.0.1:2375 python -m tests.lab.programs.macos_client"
     with listening(host, "--tls=false", "-H", "tcp://127.0.0.1:2375"):
         host.run(f"{weave} setup")
         host.run(f"{weave} launch --password-file -", stdin="corr3ct-h0rse", timeout=180)

@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.lab.checks import assert_refused
+from tests.lab.helpers.checks import assert_refused
+from tests.lab.helpers.operations import address
 from tests.lab.launch.containers import RUN, SLEEP, run
-from tests.lab.operations import address
 
 _NETWORKS = ("backup", "blog", "edge", "mail", "shop")
 

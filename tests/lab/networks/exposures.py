@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from tests.lab.checks import until
-from tests.lab.deployment import Container
-from tests.lab.isolation_probes import Namespace
-from tests.lab.operations import report
+from tests.lab.combinations.deployment import Container
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.isolation_probes import Namespace
+from tests.lab.helpers.operations import report
 
 FAMILIES = (4, 6)
 

@@ -11,10 +11,10 @@ from contextlib import ExitStack, suppress
 from itertools import permutations
 from typing import Final, NamedTuple
 
-from tests.lab.checks import until
-from tests.lab.hosts import LabHost
-from tests.lab.isolation_probes import Namespace
-from tests.lab.operations import networks
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.isolation_probes import Namespace
+from tests.lab.helpers.operations import networks
 
 EDGE: Final = "edge"
 AS_SPOKE: Final = f"--network {EDGE}"

@@ -10,7 +10,7 @@ from functools import partial
 from threading import Thread
 from typing import NamedTuple
 
-from tests.lab.isolation_probes import Namespace
+from tests.lab.helpers.isolation_probes import Namespace
 
 #: Small, between the MTUs of a VPN and of weave, between those of weave and Ethernet, and fragmented.
 SIZES = (16, 1400, 1450, 9000)

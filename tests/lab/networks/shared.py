@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from tests.lab.hosts import LabHost
-from tests.lab.operations import address, report
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.operations import address, report
 
 
 def run_on(host: LabHost, name: str, network: str, options: str = "") -> str:

@@ -4,13 +4,13 @@ import socket
 
 import pytest
 
-from tests.lab.checks import until
-from tests.lab.deployment import Container
-from tests.lab.isolation_probes import Namespace
+from tests.lab.combinations.deployment import Container
+from tests.lab.harness.systemd import boot_with_systemd
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.isolation_probes import Namespace
+from tests.lab.helpers.operations import list_problems
 from tests.lab.networks.exposures import FAMILIES, run, to
 from tests.lab.networks.routed_traffic import Path, transfer
-from tests.lab.operations import list_problems
-from tests.lab.systemd import boot_with_systemd
 
 _UNITS = "find /etc/systemd/system -name 'weave-boot*'"
 #: Counts the flows that leave the host, from the start of each boot.

@@ -11,12 +11,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab.checks import assert_refused, until
-from tests.lab.deployment import list_addresses
-from tests.lab.firewalls import firewalls_on, start_firewalld
-from tests.lab.isolation_probes import Namespace
+from tests.lab.combinations.deployment import list_addresses
+from tests.lab.helpers.checks import assert_refused, until
+from tests.lab.helpers.firewalls import firewalls_on, start_firewalld
+from tests.lab.helpers.isolation_probes import Namespace
+from tests.lab.helpers.operations import at_once, launch_joined, list_problems
 from tests.lab.networks.exposures import FAMILIES, own_address, read_exposure, resolve, run, to
-from tests.lab.operations import at_once, launch_joined, list_problems
 
 REFERENCE = Path(__file__).parents[3] / "docs/reference/expose.md"
 #: Masquerading makes routed packets look like the host's own.

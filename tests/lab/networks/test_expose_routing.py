@@ -13,13 +13,13 @@ from functools import partial
 import pytest
 
 from tests.advice import decided
-from tests.lab.checks import assert_refused, until
 from tests.lab.doctor.diagnosis import find_fix
-from tests.lab.firewalls import firewalls_on
-from tests.lab.isolation_probes import Namespace
+from tests.lab.helpers.checks import assert_refused, until
+from tests.lab.helpers.firewalls import firewalls_on
+from tests.lab.helpers.isolation_probes import Namespace
+from tests.lab.helpers.operations import at_once, launch_joined, list_problems
 from tests.lab.networks.exposures import FAMILIES, own_address, read_exposure, resolve, run, to
 from tests.lab.networks.routed_traffic import ALL, SMALL, Path, echo, open_sockets, ping, transfer
-from tests.lab.operations import at_once, launch_joined, list_problems
 
 CLIENT = "192.168.77.7"
 CLIENTS = {4: "192.168.77.0/24", 6: "fd00:c::/64"}

@@ -7,10 +7,13 @@ from functools import partial
 
 import pytest
 
-from tests.lab.checks import until
 from tests.lab.doctor.diagnosis import diagnose
-from tests.lab.hosts import LabHost
-from tests.lab.lookups import look_up, wait_for_answer
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.lookups import look_up, wait_for_answer
+from tests.lab.helpers.operations import launch_joined, list_problems
+from tests.lab.helpers.queries import find_pid
+from tests.lab.helpers.remote_docker import has_no_helper
 from tests.lab.networks.hubs import (
     AS_HUB,
     AS_SPOKE,
@@ -22,9 +25,6 @@ from tests.lab.networks.hubs import (
     list_delivered,
     start_member,
 )
-from tests.lab.operations import launch_joined, list_problems
-from tests.lab.queries import find_pid
-from tests.lab.remote_docker import has_no_helper
 from weave_cli.base.names import host_link
 
 TwoHosts = tuple[LabHost, LabHost]

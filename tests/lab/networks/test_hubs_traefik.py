@@ -10,17 +10,17 @@ from itertools import product
 
 import pytest
 
-from tests.lab import conda_forge
-from tests.lab.checks import until
 from tests.lab.compose import compose_plugin, shop_images
 from tests.lab.compose.shop import DOCS, Hosts
-from tests.lab.hosts import LabHost
-from tests.lab.lookups import wait_for_answer
+from tests.lab.harness import conda_forge
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.lookups import wait_for_answer
+from tests.lab.helpers.operations import at_once, launch_joined, list_problems, networks
+from tests.lab.helpers.queries import enter
 from tests.lab.needs import CACHE
 from tests.lab.networks.hubs import check_roles, find_member, list_delivered
-from tests.lab.operations import at_once, launch_joined, list_problems, networks
-from tests.lab.queries import enter
-from tests.lab.recreate import RECREATE
+from tests.lab.programs.recreate import RECREATE
 
 
 @pytest.mark.night

@@ -7,16 +7,16 @@ from typing import Final
 
 import pytest
 
-from tests.lab.checks import ping, until, wait_for_ping
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.isolation_probes import (
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.helpers.checks import ping, until, wait_for_ping
+from tests.lab.helpers.isolation_probes import (
     Namespace,
     probe_frames,
     probe_host_entry,
     probe_router_advertisement,
     probe_vxlan_from_container,
 )
-from tests.lab.operations import ps_addresses, start
+from tests.lab.helpers.operations import ps_addresses, start
 
 _WITH_IPV6: Final = "--sysctl net.ipv6.conf.all.disable_ipv6=0"
 

@@ -10,14 +10,14 @@ from typing import Any
 import pytest
 
 from tests.advice import decided
-from tests.lab.browser import open_page
-from tests.lab.checks import assert_refused, until, wait_for_ping
 from tests.lab.compose import compose_plugin
 from tests.lab.doctor.diagnosis import find_fix
-from tests.lab.hosts import AS_DOCKER_USER, Lab, LabHost
+from tests.lab.harness.hosts import AS_DOCKER_USER, Lab, LabHost
+from tests.lab.helpers.browser import open_page
+from tests.lab.helpers.checks import assert_refused, until, wait_for_ping
+from tests.lab.helpers.operations import address, at_once, networks, report, start
+from tests.lab.helpers.queries import ask_router
 from tests.lab.networks.shared import problems, run_on
-from tests.lab.operations import address, at_once, networks, report, start
-from tests.lab.queries import ask_router
 
 Pair = tuple[LabHost, LabHost]
 

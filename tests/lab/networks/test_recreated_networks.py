@@ -7,12 +7,12 @@ import json
 import pytest
 
 from tests.advice import accepted
-from tests.lab.browser import open_page
-from tests.lab.checks import assert_refused, resolves, until, wait_for_ping
 from tests.lab.doctor.diagnosis import diagnose, find_fix
+from tests.lab.helpers.browser import open_page
+from tests.lab.helpers.checks import assert_refused, resolves, until, wait_for_ping
+from tests.lab.helpers.operations import address, report, start, wait_for_connections
+from tests.lab.helpers.queries import ask_router
 from tests.lab.networks.shared import problems, run_on
-from tests.lab.operations import address, report, start, wait_for_connections
-from tests.lab.queries import ask_router
 
 
 def find_block(host, name):

@@ -4,12 +4,12 @@ import json
 
 import pytest
 
-from tests.lab.checks import assert_refused, ping, until, wait_for_ping
-from tests.lab.isolation_probes import Namespace, probe_frames
-from tests.lab.lookups import look_up, wait_for_answer
+from tests.lab.helpers.checks import assert_refused, ping, until, wait_for_ping
+from tests.lab.helpers.isolation_probes import Namespace, probe_frames
+from tests.lab.helpers.lookups import look_up, wait_for_answer
+from tests.lab.helpers.operations import networks
+from tests.lab.helpers.queries import enter
 from tests.lab.networks.shared import run_on
-from tests.lab.operations import networks
-from tests.lab.queries import enter
 from weave_cli.base.settings import is_older
 
 

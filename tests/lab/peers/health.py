@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from tests.lab.checks import until
-from tests.lab.hosts import LabHost
-from tests.lab.operations import list_problems
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import list_problems
 
 
 def wait_until_ok(host: LabHost, count: int) -> str:

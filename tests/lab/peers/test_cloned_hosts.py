@@ -8,10 +8,10 @@ from collections.abc import Iterator
 import pytest
 
 from tests.advice import decided
-from tests.lab.checks import until, wait_for_ping
-from tests.lab.copies import copy_host
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.operations import address, start, wait_for_connections
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.copies import copy_host
+from tests.lab.helpers.operations import address, start, wait_for_connections
 
 
 @pytest.fixture

@@ -1,7 +1,7 @@
 """Weave Net's example on a LAN whose hosts also have public IPv6 addresses."""
 
-from tests.lab.checks import until
-from tests.lab.operations import connections, wait_for_connections
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import connections, wait_for_connections
 from tests.lab.peers.health import wait_until_ok
 
 _BLOCK = "INPUT -p tcp --dport 6783 -j REJECT --reject-with tcp-reset"

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.lab.operations import start
+from tests.lab.helpers.operations import start
 
 
 @pytest.mark.night

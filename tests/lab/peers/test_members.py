@@ -8,10 +8,11 @@ import re
 
 import pytest
 
-from tests.lab.checks import assert_refused, until, wait_for_ping
-from tests.lab.copies import copy_host
-from tests.lab.hosts import AS_DOCKER_USER, Lab, LabHost
-from tests.lab.operations import (
+from tests.lab.harness.hosts import AS_DOCKER_USER, Lab, LabHost
+from tests.lab.harness.systemd import boot_with_systemd
+from tests.lab.helpers.checks import assert_refused, until, wait_for_ping
+from tests.lab.helpers.copies import copy_host
+from tests.lab.helpers.operations import (
     at_once,
     established,
     list_problems,
@@ -21,7 +22,6 @@ from tests.lab.operations import (
     wait_for_connections,
     write_password,
 )
-from tests.lab.systemd import boot_with_systemd
 
 _STATE = "$(docker volume inspect -f '{{.Mountpoint}}' weavedb)"
 _SHARED = "--ipalloc-range 10.2.0.0/16 --port 7000 --dns-domain shop.test --ipv6"

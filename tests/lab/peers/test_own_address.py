@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from tests.lab.hosts import LabHost
+from tests.lab.harness.hosts import LabHost
 
 
 def test_hostname_resolves_to_the_plain_address(launched_host: LabHost) -> None:

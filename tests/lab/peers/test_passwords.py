@@ -7,10 +7,10 @@ import re
 
 import pytest
 
-from tests.lab.checks import assert_refused, until
-from tests.lab.hosts import LabHost
-from tests.lab.operations import report, wait_for_connections, write_password
-from tests.lab.queries import find_pid
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import assert_refused, until
+from tests.lab.helpers.operations import report, wait_for_connections, write_password
+from tests.lab.helpers.queries import find_pid
 
 TwoHosts = tuple[LabHost, LabHost]
 

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.lab.checks import until
-from tests.lab.hosts import LabHost
-from tests.lab.operations import at_once, connections, start, wait_for_connections
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import at_once, connections, start, wait_for_connections
 
 _ALL = "host1 host2 host3"
 

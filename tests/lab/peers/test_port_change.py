@@ -6,9 +6,9 @@ from typing import Final
 
 import pytest
 
-from tests.lab.checks import until
-from tests.lab.hosts import LabHost
-from tests.lab.operations import list_problems, report
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import list_problems, report
 
 _LIMIT_S: Final = 180
 

@@ -10,17 +10,17 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab import conda_forge
-from tests.lab.checks import until, wait_for_ping
 from tests.lab.compose import compose_plugin, shop_images
 from tests.lab.examples.tutorial import read_steps
-from tests.lab.host_snapshot import take_snapshot
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.nat import Hide, translating
+from tests.lab.harness import conda_forge
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.harness.systemd import boot_with_systemd
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.host_snapshot import take_snapshot
+from tests.lab.helpers.nat import Hide, translating
+from tests.lab.helpers.operations import at_once, list_problems, start, wait_for_connections
 from tests.lab.needs import CACHE
-from tests.lab.operations import at_once, list_problems, start, wait_for_connections
 from tests.lab.peers.health import wait_until_ok
-from tests.lab.systemd import boot_with_systemd
 
 _DOCS = Path(__file__).parents[3] / "docs"
 _STARTS = "docker inspect -f '{{.Name}} {{.State.StartedAt}}' $(docker ps -q)"

@@ -6,9 +6,9 @@ import time
 
 import pytest
 
-from tests.lab.checks import until
-from tests.lab.hosts import LabHost
-from tests.lab.operations import report, wait_for_connections
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import report, wait_for_connections
 
 
 @pytest.mark.night

@@ -10,8 +10,8 @@ import time
 from pathlib import Path
 from typing import Final, Self
 
+from tests.lab.harness.switch import Switch
 from tests.lab.needs import CACHE
-from tests.lab.switch import Switch
 
 _PACKAGE: Final = "etcd-server"
 _START_S: Final = 20.0

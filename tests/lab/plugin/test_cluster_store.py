@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab import engines
-from tests.lab.checks import ping, resolves, until, wait_for_ping
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.operations import address, launch_joined, networks
+from tests.lab.harness import engines
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.helpers.checks import ping, resolves, until, wait_for_ping
+from tests.lab.helpers.operations import address, launch_joined, networks
 from tests.lab.plugin.etcd import Etcd
 
 TwoHosts = tuple[LabHost, LabHost]

@@ -8,11 +8,11 @@ import json
 import pytest
 
 from tests.advice import decided
-from tests.lab.checks import assert_refused, until, wait_for_ping
 from tests.lab.doctor.diagnosis import diagnose
-from tests.lab.fault_points import plugin_hooks
+from tests.lab.helpers.checks import assert_refused, until, wait_for_ping
+from tests.lab.helpers.fault_points import plugin_hooks
+from tests.lab.helpers.operations import address, report, start
 from tests.lab.launch.containers import RUN, SLEEP
-from tests.lab.operations import address, report, start
 from weave_cli.base.settings import is_older
 
 _CREATE = "docker network create -d weavemesh --ipam-driver weavemesh"

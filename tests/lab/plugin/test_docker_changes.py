@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.lab.checks import resolves, until
-from tests.lab.hosts import LabHost
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import resolves, until
 
 
 @pytest.mark.night

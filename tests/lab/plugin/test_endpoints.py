@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from tests.lab.checks import until, wait_for_ping
-from tests.lab.hosts import LabHost
-from tests.lab.matrix import on_engines
+from tests.lab.harness.hosts import LabHost
+from tests.lab.harness.matrix import on_engines
+from tests.lab.helpers.checks import until, wait_for_ping
 from weave_cli.base.settings import is_older
 
 

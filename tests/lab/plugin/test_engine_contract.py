@@ -21,8 +21,8 @@ from tests.fakes.container_kernel import FakeKernel
 from tests.fakes.docker_commands import DockerCommands, RefusedError, send_request
 from tests.fakes.docker_daemon import DockerDaemon
 from tests.fakes.docker_server import DockerServer
-from tests.lab.matrix import on_engines
-from weave_cli.engine.facts import read_row_name
+from tests.lab.harness.matrix import on_engines
+from weave_cli.engine.container_values import read_row_name
 
 _API_VERSIONS = {"20.10": "1.41", "28.5": "1.44"}
 _PHRASES = re.compile("is ambiguous|is not connected|already exists|is not running|active endpoints")

@@ -14,12 +14,13 @@ from tests.fakes.container_kernel import FakeKernel
 from tests.fakes.docker_commands import DockerCommands, RefusedError, send_request
 from tests.fakes.docker_daemon import DockerDaemon
 from tests.fakes.docker_server import DockerServer
-from tests.lab.matrix import on_engines
+from tests.lab.harness.matrix import on_engines
 from weave_cli.base.names import guest_link, host_link
-from weave_cli.engine import events, failed_starts
+from weave_cli.engine import events
+from weave_cli.engine.container_values import read_endpoints, read_running
 from weave_cli.engine.docker_network import decode_network
-from weave_cli.engine.facts import read_endpoints, read_running
 from weave_cli.engine.gateway_settings import find_creator
+from weave_cli.engine.restarts import failed_starts
 from weave_cli.net.addresses import parse_address
 from weave_cli.plugin import protocol
 

@@ -7,13 +7,13 @@ from typing import Final
 
 import pytest
 
-from tests.lab.checks import until, wait_for_ping
-from tests.lab.fault_points import ALL_POINTS, FAULT_FILE, kill_at, plugin_hooks
-from tests.lab.hosts import Lab, LabHost
-from tests.lab.leftovers import inject_leaks, leaks, state_of
-from tests.lab.operations import address, list_problems, names, report, start
-from tests.lab.queries import find_pid
-from tests.lab.stored_config import LOSE_VOLUME
+from tests.lab.harness.hosts import Lab, LabHost
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.fault_points import ALL_POINTS, FAULT_FILE, kill_at, plugin_hooks
+from tests.lab.helpers.leftovers import inject_leaks, leaks, state_of
+from tests.lab.helpers.operations import address, list_problems, names, report, start
+from tests.lab.helpers.queries import find_pid
+from tests.lab.helpers.stored_config import LOSE_VOLUME
 
 #: The points at which something could leak, or be done twice.
 _POINTS: Final = [

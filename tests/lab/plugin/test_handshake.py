@@ -1,6 +1,6 @@
 """Docker repeats its first contact with a driver only if the very first call has failed."""
 
-from tests.lab.matrix import on_engines
+from tests.lab.harness.matrix import on_engines
 
 
 @on_engines("28.5", "20.10")

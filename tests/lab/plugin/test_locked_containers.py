@@ -3,12 +3,12 @@
 import json
 from concurrent.futures import ThreadPoolExecutor
 
-from tests.lab.checks import resolves, until
 from tests.lab.discovery.discovery_client import list_containers, wait_for_containers
-from tests.lab.locks import is_locked, locked
-from tests.lab.operations import list_problems, report, start
-from tests.lab.queries import ask_router
-from tests.lab.stored_config import LOSE_VOLUME
+from tests.lab.helpers.checks import resolves, until
+from tests.lab.helpers.locks import is_locked, locked
+from tests.lab.helpers.operations import list_problems, report, start
+from tests.lab.helpers.queries import ask_router
+from tests.lab.helpers.stored_config import LOSE_VOLUME
 
 _DB = (
     "--net=weave --ip 10.32.0.9 --network-alias sql -h main.weave.local --expose 5432 -l traefik.enable=true"

@@ -8,10 +8,10 @@ from typing import Final
 
 import pytest
 
-from tests.lab import engines
-from tests.lab.checks import wait_for_ping
-from tests.lab.hosts import LabHost
-from tests.lab.matrix import on_engines
+from tests.lab.harness import engines
+from tests.lab.harness.hosts import LabHost
+from tests.lab.harness.matrix import on_engines
+from tests.lab.helpers.checks import wait_for_ping
 
 _PROXY: Final = "docker -H unix:///var/run/weave/weave.sock"
 _PIDS: Final = "docker inspect -f '{{.State.Pid}}' weave weaveplugin weaveproxy one two"

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from tests.lab.checks import ping, resolves, until, wait_for_ping
-from tests.lab.hosts import LabHost
-from tests.lab.operations import address, at_once, launch_joined, wait_for_connections
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import ping, resolves, until, wait_for_ping
+from tests.lab.helpers.operations import address, at_once, launch_joined, wait_for_connections
 
 SERVICE = (
     "docker service create --quiet --detach --name web --network shop --replicas 2 --replicas-max-per-node 1"

@@ -1,7 +1,7 @@
 """Names and references to networks that are unusual, but that Docker accepts."""
 
-from tests.lab.checks import until, wait_for_ping
-from tests.lab.operations import list_problems, start
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.operations import list_problems, start
 
 
 def test_names_that_end_in_the_domain_resolve_on_other_hosts(joined_pair):

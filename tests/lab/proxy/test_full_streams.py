@@ -1,7 +1,7 @@
 """A client dies while its streams are full in both directions."""
 
-from tests.lab.checks import until
-from tests.lab.remote_docker import has_no_helper
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.remote_docker import has_no_helper
 
 #: Writes to a port without reading, until nothing more is accepted. Then it waits for a reset.
 _FILL = """

@@ -6,9 +6,9 @@ import re
 
 import pytest
 
-from tests.lab.checks import resolves, until, wait_for_ping
-from tests.lab.hosts import LabHost
-from tests.lab.operations import address, report
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import resolves, until, wait_for_ping
+from tests.lab.helpers.operations import address, report
 
 _PROXY = "docker -H unix:///var/run/weave/weave.sock"
 _RANGE = "10.32.0.0/16"

@@ -7,9 +7,9 @@ from typing import Final
 
 import pytest
 
-from tests.lab.checks import until
-from tests.lab.hosts import LabHost
-from tests.lab.operations import names, report
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import names, report
 
 _RUNS: Final = 12
 _PROXY: Final = "unix:///var/run/weave/weave.sock"

@@ -7,8 +7,8 @@ from typing import Final
 
 import pytest
 
-from tests.lab.hosts import LabHost
-from tests.lab.matrix import on_engines
+from tests.lab.harness.hosts import LabHost
+from tests.lab.harness.matrix import on_engines
 from tests.lab.proxy.proxy_calls import CALLS, SDK
 
 _DATA: Final = "/tmp/passage"

@@ -7,10 +7,10 @@ from typing import Final
 
 import pytest
 
-from tests.lab.checks import until
-from tests.lab.hosts import LabHost
+from tests.lab.harness.hosts import LabHost
+from tests.lab.harness.systemd import boot_with_systemd
+from tests.lab.helpers.checks import until
 from tests.lab.proxy.certificates import MAKE_CERTIFICATES
-from tests.lab.systemd import boot_with_systemd
 
 _TLS_DIR: Final = "/etc/docker/tls"
 _FILES: Final = {

@@ -7,10 +7,10 @@ from typing import Final
 
 import pytest
 
-from tests.lab.checks import until
-from tests.lab.hosts import LabHost
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import address
 from tests.lab.needs import find_busybox
-from tests.lab.operations import address
 
 _PROXY: Final = "docker -H unix:///var/run/weave/weave.sock"
 

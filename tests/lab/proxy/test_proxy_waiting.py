@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from tests.lab.checks import until
-from tests.lab.hosts import LabHost
-from tests.lab.operations import address, at_once, list_problems
-from tests.lab.queries import find_pid
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import address, at_once, list_problems
+from tests.lab.helpers.queries import find_pid
 
 _DOCKER = "docker -H unix:///run/weave/weave.sock"
 _RUN = f"{_DOCKER} run -d --init"

@@ -11,10 +11,10 @@ from typing import Final, NamedTuple
 import pytest
 
 from tests.lab.addresses.random_steps import Step
-from tests.lab.checks import until
-from tests.lab.hosts import LabHost
-from tests.lab.operations import at_once, established
-from tests.lab.other_builds import OTHER, install_release
+from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import until
+from tests.lab.helpers.operations import at_once, established
+from tests.lab.helpers.other_builds import OTHER, install_release
 from tests.lab.upgrades.operator_steps import BOOT, DOCTOR, OFF, Operator
 from tests.releases import RELEASES
 

@@ -2,11 +2,11 @@
 
 import pytest
 
-from tests.lab.checks import assert_refused, resolves, until
 from tests.lab.datapath.traffic import check_traffic, find_endpoint
+from tests.lab.helpers.checks import assert_refused, resolves, until
+from tests.lab.helpers.operations import report, start, wait_for_connections, write_password
+from tests.lab.helpers.other_builds import OTHER, install_release
 from tests.lab.launch.containers import run
-from tests.lab.operations import report, start, wait_for_connections, write_password
-from tests.lab.other_builds import OTHER, install_release
 from tests.releases import NEWEST_REFUSED, OLDEST_ACCEPTED
 
 pytestmark = pytest.mark.night

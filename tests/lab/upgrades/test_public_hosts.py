@@ -2,12 +2,12 @@
 
 import pytest
 
-from tests.lab.checks import until, wait_for_ping
+from tests.lab.helpers.checks import until, wait_for_ping
+from tests.lab.helpers.operations import address, connections, list_problems, start, wait_for_connections
+from tests.lab.helpers.other_builds import OTHER, install_release
+from tests.lab.helpers.queries import enter
 from tests.lab.launch.containers import RUN, run
-from tests.lab.operations import address, connections, list_problems, start, wait_for_connections
-from tests.lab.other_builds import OTHER, install_release
 from tests.lab.peers.health import wait_until_ok
-from tests.lab.queries import enter
 
 #: The last release that admitted any address.
 _OPEN_RELEASE = "fd6526b6"

@@ -6,14 +6,14 @@ from pathlib import Path
 import pytest
 
 import weave_cli
-from tests.lab.checks import assert_refused, until, wait_for_ping
 from tests.lab.doctor.diagnosis import diagnose
+from tests.lab.harness.systemd import boot_with_systemd
+from tests.lab.helpers.checks import assert_refused, until, wait_for_ping
+from tests.lab.helpers.operations import address, names, report, start, wait_for_connections, write_password
+from tests.lab.helpers.other_builds import DIRECTORY, OTHER, install_release, install_release_environment
+from tests.lab.helpers.queries import enter
+from tests.lab.helpers.stored_config import CONFIG, read_effective
 from tests.lab.launch.containers import DAEMONS, LIMIT_S, ON_SHOP, RUN, SLEEP, list_running, run
-from tests.lab.operations import address, names, report, start, wait_for_connections, write_password
-from tests.lab.other_builds import DIRECTORY, OTHER, install_release, install_release_environment
-from tests.lab.queries import enter
-from tests.lab.stored_config import CONFIG, read_effective
-from tests.lab.systemd import boot_with_systemd
 from tests.releases import RELEASES
 
 _ALL = ["router", "plugin", "proxy"]

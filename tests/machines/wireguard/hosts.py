@@ -17,7 +17,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from tests.kernel.namespaces import call_in
+from tests.kernel.harness.namespaces import call_in
 
 _WORK: Final = Path("/tmp/hosts")
 _GATEWAY: Final = "10.9.0.254"

@@ -9,7 +9,7 @@ import sys
 import time
 from functools import partial
 
-from tests.kernel.namespaces import udp_socket
+from tests.kernel.harness.namespaces import udp_socket
 from tests.machines.wireguard.hosts import (
     ENTER,
     Capture,

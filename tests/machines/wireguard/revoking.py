@@ -7,7 +7,7 @@ import subprocess
 import sys
 import time
 
-from tests.kernel.namespaces import call_in
+from tests.kernel.harness.namespaces import call_in
 from tests.machines.wireguard.hosts import ENTER, Capture, Host, report, run, three_hosts, undisturbed, wait
 from weave_cli.base.secret_files import MEMBERS_FILE, write_secret_file
 from weave_cli.host.devices.wireguard import read_endpoints

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
-from tests.kernel.namespaces import call_in
+from tests.kernel.harness.namespaces import call_in
 from tests.machines.wireguard.hosts import EchoSession, Host, report, run, three_hosts, wait
 from weave_cli.net.addresses import parse_address
 from weave_cli.router_api import container_calls

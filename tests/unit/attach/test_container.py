@@ -18,7 +18,7 @@ from weave_cli.attach.container import AttachOptions, OnFailure
 from weave_cli.base.errors import DockerError, HostError, RouterError, UsageError
 from weave_cli.base.names import EXPOSE_OWNER
 from weave_cli.base.settings import read_settings
-from weave_cli.engine.facts import NotRunningError
+from weave_cli.engine.container_values import NotRunningError
 from weave_cli.net.addresses import Cidr, parse_cidr, split_address_specs
 from weave_cli.router_api.sync import RouterClient
 

@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from weave_cli.deploy.helper_request import HelperRequest, pack_request
+from weave_cli.deploy.helper.helper_request import HelperRequest, pack_request
 
 _PROGRAM = [sys.executable, "-m", "weave_cli.cli.helper_main"]
 

@@ -10,8 +10,8 @@ import pytest
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.launch.commands import launch
 from weave_cli.daemon.options import Option
-from weave_cli.deploy.flags import DECLARED_OPTIONS
-from weave_cli.deploy.launch_options import Component, make_daemon, make_launch_options
+from weave_cli.deploy.config.flags import DECLARED_OPTIONS
+from weave_cli.deploy.config.launch_options import Component, make_daemon, make_launch_options
 from weave_cli.plugin import options as plugin
 from weave_cli.proxy import options as proxy
 from weave_cli.router import options as router

@@ -13,13 +13,13 @@ import pytest
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.settings import read_settings
-from weave_cli.deploy.helper_container import (
+from weave_cli.deploy.helper.helper_container import (
     FrameReader,
     forward_streams,
     forwarded_signals,
     make_container_config,
 )
-from weave_cli.deploy.helper_request import HelperRequest, pack_request, read_request
+from weave_cli.deploy.helper.helper_request import HelperRequest, pack_request, read_request
 
 REQUEST = HelperRequest(
     arguments=("launch", "--nickname", "a\nb\udcff"),

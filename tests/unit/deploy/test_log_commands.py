@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from weave_cli.cli.registry import suggest_command
-from weave_cli.deploy.service_units import PLUGIN_UNIT, ROUTER_UNIT, UNIT_HEADER
-from weave_cli.deploy.services import format_log_command
+from weave_cli.deploy.systemd.service_units import PLUGIN_UNIT, ROUTER_UNIT, UNIT_HEADER
+from weave_cli.deploy.systemd.services import format_log_command
 from weave_cli.host.system import systemd
 
 

@@ -8,7 +8,7 @@ import pytest
 from tests.fakes.docker_engine import FakeEngine, refusal
 from weave_cli.base.errors import DockerError
 from weave_cli.deploy import own_containers
-from weave_cli.deploy.extra_options import ExtraOptions
+from weave_cli.deploy.config.extra_options import ExtraOptions
 from weave_cli.deploy.specs import ContainerSpec, Mount
 
 _SPEC = ContainerSpec(

@@ -11,7 +11,7 @@ from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import Settings, forwarded_environment, read_settings
 from weave_cli.cli import root
 from weave_cli.deploy import proxy_beacon, proxy_bypass
-from weave_cli.deploy.host_config import HostConfig
+from weave_cli.deploy.config.host_config import HostConfig
 
 _DEFAULT = "unix:///var/run/docker.sock"
 _LISTENERS = ("tcp://0.0.0.0:5", "tcp://0.0.0.0:12375")

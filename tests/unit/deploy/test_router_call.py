@@ -12,7 +12,7 @@ from weave_cli.base.errors import RouterError
 from weave_cli.base.settings import read_settings
 from weave_cli.deploy import router_call
 from weave_cli.deploy.router_call import RouterStoppedError, call_router, explain_unreachable
-from weave_cli.deploy.service_units import UNIT_HEADER
+from weave_cli.deploy.systemd.service_units import UNIT_HEADER
 from weave_cli.host.system import systemd
 from weave_cli.router_api.sync import RouterClient, RouterUnreachableError
 

@@ -5,9 +5,14 @@ import pytest
 from tests.fakes.docker_engine import FakeEngine
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.forward import endpoint
-from weave_cli.deploy import recovery_job
-from weave_cli.deploy.helper_container import make_container_config
-from weave_cli.deploy.launch_options import LaunchOptions, make_daemon, make_launch_options, make_router
+from weave_cli.deploy.config.launch_options import (
+    LaunchOptions,
+    make_daemon,
+    make_launch_options,
+    make_router,
+)
+from weave_cli.deploy.helper import recovery_job
+from weave_cli.deploy.helper.helper_container import make_container_config
 from weave_cli.deploy.specs import ContainerSpec, make_plugin_spec, make_proxy_spec, make_router_spec
 
 

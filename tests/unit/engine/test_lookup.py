@@ -12,8 +12,8 @@ from tests.fakes.docker_engine import FakeEngine, FakeImage
 from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.engine import lookup
-from weave_cli.engine.client import Docker, open_docker
-from weave_cli.engine.facts import NotRunningError
+from weave_cli.engine.connection.client import Docker, open_docker
+from weave_cli.engine.container_values import NotRunningError
 
 
 @pytest.fixture

@@ -12,10 +12,10 @@ import pytest
 
 from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import Settings, read_settings
-from weave_cli.engine import client
+from weave_cli.engine.connection import client
+from weave_cli.engine.connection.response_head import read_head
 from weave_cli.engine.events import ContainerEvent, EventStream
 from weave_cli.engine.lookup import inspect_container
-from weave_cli.engine.response_head import read_head
 
 
 def _response(status: str, body: str = "", headers: str = "") -> str:

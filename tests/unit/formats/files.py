@@ -30,8 +30,8 @@ from weave_cli.attach.addresses.table import ContainerAddress
 from weave_cli.base.errors import DockerError
 from weave_cli.base.host_files import on_host
 from weave_cli.cli.dns_default import files as dns_default
-from weave_cli.deploy.host_config import HostConfig, config_path, read_config, write_config
-from weave_cli.engine.reconnection import DisconnectedContainer
+from weave_cli.deploy.config.host_config import HostConfig, config_path, read_config, write_config
+from weave_cli.engine.restarts.reconnection import DisconnectedContainer
 from weave_cli.host.firewall.facts import Exposure
 from weave_cli.lifecycle import record
 from weave_cli.lifecycle.transaction import Goal, Phase, Snapshot, Transaction
@@ -48,8 +48,8 @@ from weave_cli.router.dns.records.snapshot import save_record_snapshot, take_rec
 from weave_cli.router.dns.registry import stored_names
 from weave_cli.router.dns.registry.entries import NameEntry
 from weave_cli.router.expose.stored import StoredExposure, decode_stored, encode_stored
-from weave_cli.router.ipam import merge_vote
 from weave_cli.router.ipam.journal import SqliteJournal
+from weave_cli.router.ipam.merge import vote as merge_vote
 from weave_cli.router.ipam.share_copy import ShareCopy, read_copy, write_copy
 from weave_cli.router.members.invitations import Invitation, Invitations
 from weave_cli.router.members.records import sign_record

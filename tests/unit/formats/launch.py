@@ -9,8 +9,10 @@ from unittest.mock import MagicMock, Mock, patch
 
 from tests.unit.formats.format import NOW, TWO, Format, json_file, with_mocks
 from weave_cli.base.host_files import on_host
-from weave_cli.deploy import config_recovery, container_copies, resumer
-from weave_cli.deploy.host_config import HostConfig
+from weave_cli.deploy import container_copies
+from weave_cli.deploy.config import recovery as config_recovery
+from weave_cli.deploy.config.host_config import HostConfig
+from weave_cli.deploy.helper import resume_container
 from weave_cli.lifecycle.membership import enrolment
 from weave_cli.lifecycle.membership.join_client import JoinClient
 from weave_cli.net.join_token import Token
@@ -91,9 +93,9 @@ def _write_resumer(value: Any) -> Any:
     with patch.object(container_copies.lookup, "inspect_container", return_value=details):
         copy = container_copies.copy_container(client, container)
     with patch.multiple(
-        resumer, make_job_config=Mock(), remove_resumers=Mock(), write_file=(write := Mock())
+        resume_container, make_job_config=Mock(), remove_resumers=Mock(), write_file=(write := Mock())
     ):
-        resumer.create_resumer(client, Mock(), [copy], "image")
+        resume_container.create_resumer(client, Mock(), [copy], "image")
     _, _, path, data = write.call_args.args
     return {path: json.loads(data)}
 
@@ -102,9 +104,11 @@ def _read_resumer(files: Any) -> Any:
     """What a resumer's record makes Docker create."""
     client = MagicMock()
     with patch.multiple(
-        resumer, list_resumers=lambda _: ["weave"], read_file=lambda _, __, path: json.dumps(files[path])
+        resume_container,
+        list_resumers=lambda _: ["weave"],
+        read_file=lambda _, __, path: json.dumps(files[path]),
     ):
-        (copy,) = resumer.list_stored_copies(client)
+        (copy,) = resume_container.list_stored_copies(client)
     with patch.object(container_copies.lookup, "find_image_id", return_value="sha256:abc"):
         container_copies.start_copy(client, copy, container_copies.find_copied_image(client, copy))
     config, name = client.api.create_container_from_config.call_args.args

@@ -34,7 +34,9 @@ from weave_cli.router.discovery import messages as discovery
 from weave_cli.router.dns.records import messages as records
 from weave_cli.router.dns.registry import gossip as names
 from weave_cli.router.dns.registry.entries import NameEntry
-from weave_cli.router.ipam import founding, lease_messages, merge_messages
+from weave_cli.router.ipam import founding
+from weave_cli.router.ipam.leases import messages as lease_messages
+from weave_cli.router.ipam.merge import messages as merge_messages
 from weave_cli.router.members import channel as members
 from weave_cli.router.members.records import parse_record
 from weave_cli.router.members.roster import Roster

@@ -24,7 +24,7 @@ from tests.unit.formats.format import (
 from weave_cli.attach.addresses.table import ContainerAddress
 from weave_cli.base.host_files import on_host
 from weave_cli.cli.dns_default import files as dns_default
-from weave_cli.deploy.host_config import HostConfig, config_path, read_config, write_config
+from weave_cli.deploy.config.host_config import HostConfig, config_path, read_config, write_config
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.host_keys import HostKey
 from weave_cli.net.network_config import NetworkConfig

@@ -10,7 +10,7 @@ from tests.lab.addresses import step_runner
 from tests.lab.addresses.consistency import Host
 from tests.lab.addresses.observation import Observer
 from tests.lab.addresses.random_steps import parse_rounds
-from tests.lab.shell import Result
+from tests.lab.harness.shell import Result
 
 
 class ScriptedLab:

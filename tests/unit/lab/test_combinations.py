@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import combinations, product
 from typing import get_args, get_type_hints
 
-from tests.lab.combinations import ALL, Configuration
+from tests.lab.combinations.rows import ALL, Configuration
 from tests.releases import RELEASES
 
 

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from weave_cli.base.errors import WeaveError
-from weave_cli.deploy.host_config import config_path
+from weave_cli.deploy.config.host_config import config_path
 
 
 def edit(change):

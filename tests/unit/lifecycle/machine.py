@@ -15,11 +15,13 @@ from weave_cli.base.errors import DockerError, RouterError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.names import COMPONENT_LABEL, CONTENT_LABEL, DEFAULT_RANGE, PASSWORD_FILE, image_name
 from weave_cli.base.settings import read_settings
-from weave_cli.deploy import builds, recovery_job, services
+from weave_cli.deploy import builds
+from weave_cli.deploy.config.launch_options import make_launch_options
+from weave_cli.deploy.helper import recovery_job
 from weave_cli.deploy.image.recipe import content_id
-from weave_cli.deploy.launch_options import make_launch_options
-from weave_cli.deploy.service_units import RECOVERY_UNIT, SERVICE_STATE, UNITS, read_command
 from weave_cli.deploy.specs import find_option
+from weave_cli.deploy.systemd import services
+from weave_cli.deploy.systemd.service_units import RECOVERY_UNIT, SERVICE_STATE, UNITS, read_command
 from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.engine.networks import create_network
 from weave_cli.host.system import systemd
@@ -49,7 +51,7 @@ class Machine:
         self.wipe()
         patch = monkeypatch.setattr
         patch("weave_cli.base.host_files.host_root", lambda: str(self.root))
-        patch("weave_cli.deploy.host_config.CONFIG_DIRECTORY", "/weave-config")
+        patch("weave_cli.deploy.config.host_config.CONFIG_DIRECTORY", "/weave-config")
         patch("os.fsync", self._sync)
         patch(builds, "has_changed_since", lambda _: False)
         patch(systemd, "control", self._control)

@@ -9,7 +9,7 @@ from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.launch_host import make_fake_host
 from tests.fakes.reporter import FakeReporter
 from weave_cli.base.settings import Settings
-from weave_cli.engine.docker_retry import DockerRetry
+from weave_cli.engine.connection.docker_retry import DockerRetry
 from weave_cli.lifecycle.change import prepare_launch, prepare_reset, prepare_stop
 from weave_cli.lifecycle.executor import execute
 from weave_cli.lifecycle.session import Session

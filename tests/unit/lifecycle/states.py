@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
-from weave_cli.deploy.host_config import HostConfig
+from weave_cli.deploy.config.host_config import HostConfig
 from weave_cli.deploy.host_state import HostState, Instance
-from weave_cli.engine.facts import OurContainer
+from weave_cli.engine.container_values import OurContainer
 from weave_cli.lifecycle.transaction import Goal
 
 _NAMES = {"router": "weave", "proxy": "weaveproxy", "plugin": "weaveplugin"}

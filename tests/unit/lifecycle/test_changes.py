@@ -12,10 +12,10 @@ from weave_cli.base.errors import DockerError, WeaveError
 from weave_cli.base.host_files import on_host
 from weave_cli.cli import root
 from weave_cli.cli.launch import actions
-from weave_cli.deploy.config_values import NAMES, find_type
-from weave_cli.deploy.flags import DECLARED_OPTIONS
-from weave_cli.deploy.host_config import config_path, read_config
-from weave_cli.deploy.launch_options import COMPONENTS, make_launch_options
+from weave_cli.deploy.config.flags import DECLARED_OPTIONS
+from weave_cli.deploy.config.host_config import config_path, read_config
+from weave_cli.deploy.config.launch_options import COMPONENTS, make_launch_options
+from weave_cli.deploy.config.values import NAMES, find_type
 from weave_cli.lifecycle import change
 from weave_cli.lifecycle.checks.proxy import PROCESSORS
 from weave_cli.proxy.wrapper import WRAPPERS

@@ -9,13 +9,13 @@ from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.locks import locked
 from tests.fakes.reporter import FakeReporter
 from weave_cli.base.settings import read_settings
-from weave_cli.deploy.host_config import HostConfig
+from weave_cli.deploy.config.host_config import HostConfig
 from weave_cli.lifecycle.operations import default_network
 
 
 def test_a_container_that_stays_locked_is_named_and_stops_no_other(mocker):
     mocker.patch.object(default_network, "_LOCK_LIMIT_S", 0)
-    reconnect = mocker.patch("weave_cli.engine.recreated_networks.reconnect")
+    reconnect = mocker.patch("weave_cli.engine.restarts.recreated_networks.reconnect")
     engine = FakeEngine()
     reporter = FakeReporter()
     for name in ("idle", "copied"):
@@ -28,8 +28,8 @@ def test_a_container_that_stays_locked_is_named_and_stops_no_other(mocker):
 
 
 def test_containers_are_started_oldest_first_but_after_their_dependencies(mocker):
-    mocker.patch("weave_cli.engine.recreated_networks.reconnect")
-    start = mocker.patch("weave_cli.engine.recreated_networks.start_if_due")
+    mocker.patch("weave_cli.engine.restarts.recreated_networks.reconnect")
+    start = mocker.patch("weave_cli.engine.restarts.recreated_networks.start_if_due")
     engine = FakeEngine()
     for name, depends_on in {"first": "", "app": "db:service_started:false", "db": "", "last": ""}.items():
         labels = {"com.docker.compose.service": name, "com.docker.compose.depends_on": depends_on}

@@ -16,7 +16,7 @@ import pytest
 from tests.fakes.reporter import FakeReporter
 from weave_cli.base.errors import HostError, UsageError
 from weave_cli.base.settings import Settings, read_settings
-from weave_cli.deploy.launch_options import make_launch_options
+from weave_cli.deploy.config.launch_options import make_launch_options
 from weave_cli.host.system.unix_sockets import Server, find_server
 from weave_cli.lifecycle.checks.dockerd_config import DockerdConfig, derive_config, read_dockerd_config
 from weave_cli.lifecycle.checks.proxy import choose_tls, find_default_listeners

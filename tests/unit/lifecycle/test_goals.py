@@ -10,8 +10,8 @@ from tests.unit.lifecycle.states import make_goal, make_state
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import HostError, UsageError
 from weave_cli.base.settings import read_settings
+from weave_cli.deploy.config.launch_options import LaunchOptions
 from weave_cli.deploy.host_state import ManagedInstance
-from weave_cli.deploy.launch_options import LaunchOptions
 from weave_cli.deploy.own_containers import AlreadyRunningError
 from weave_cli.lifecycle import goals
 from weave_cli.lifecycle.transaction import Phase, Transaction, take_snapshot

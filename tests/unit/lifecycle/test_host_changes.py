@@ -18,11 +18,11 @@ from weave_cli.base.host_files import on_host
 from weave_cli.cli.doctor.checks.host_changes import check_host_changes
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Verdict
-from weave_cli.deploy.config_recovery import find_config
-from weave_cli.deploy.host_config import CONFIG_FILE, config_path, read_config
+from weave_cli.deploy.config.host_config import CONFIG_FILE, config_path, read_config
+from weave_cli.deploy.config.recovery import find_config
 from weave_cli.deploy.observation import find_component
-from weave_cli.deploy.service_units import DROP_IN, SERVICE_STATE
 from weave_cli.deploy.state_files import has_state
+from weave_cli.deploy.systemd.service_units import DROP_IN, SERVICE_STATE
 from weave_cli.host.system.systemd import UNITS
 from weave_cli.lifecycle import host_setup
 
@@ -45,7 +45,9 @@ def real_files(machine, monkeypatch):
         return replace(session, host=host)
 
     monkeypatch.setattr(Machine, "session", property(make_session))
-    monkeypatch.setattr("weave_cli.deploy.host_config.CONFIG_DIRECTORY", CONFIG_FILE.rpartition("/")[0])
+    monkeypatch.setattr(
+        "weave_cli.deploy.config.host_config.CONFIG_DIRECTORY", CONFIG_FILE.rpartition("/")[0]
+    )
     monkeypatch.setattr("weave_cli.host.system.network_managers._reload", lambda *_: None)
     monkeypatch.setattr(socket, "gethostname", lambda: "old")
     monkeypatch.setattr(

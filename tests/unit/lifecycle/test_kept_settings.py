@@ -7,9 +7,9 @@ import pytest
 from tests.unit.lifecycle.machine import VOLUME
 from tests.unit.lifecycle.plans import plan_reset
 from weave_cli.base.host_files import on_host
-from weave_cli.deploy import services
-from weave_cli.deploy.host_config import read_config
-from weave_cli.deploy.service_units import ROUTER_UNIT
+from weave_cli.deploy.config.host_config import read_config
+from weave_cli.deploy.systemd import services
+from weave_cli.deploy.systemd.service_units import ROUTER_UNIT
 from weave_cli.host.system import systemd
 from weave_cli.lifecycle import executor
 from weave_cli.router.store.database import Store

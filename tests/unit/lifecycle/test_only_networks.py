@@ -8,10 +8,10 @@ from tests.unit.lifecycle.plans import plan_reset
 from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.base.names import SHARED_KEY_OPTION
 from weave_cli.base.secret_files import MEMBERS_FILE
-from weave_cli.deploy.host_config import config_path
-from weave_cli.deploy.launch_options import COMPONENTS
+from weave_cli.deploy.config.host_config import config_path
+from weave_cli.deploy.config.launch_options import COMPONENTS
+from weave_cli.deploy.config.stored_limit import refuse_if_limited
 from weave_cli.deploy.specs import find_option
-from weave_cli.deploy.stored_limit import refuse_if_limited
 from weave_cli.lifecycle.executor import execute
 from weave_cli.lifecycle.steps import list_shown
 from weave_cli.net.only_networks import parse_only_networks

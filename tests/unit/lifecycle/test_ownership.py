@@ -9,9 +9,9 @@ from tests.unit.lifecycle.plans import plan_reset
 from weave_cli.base.errors import DockerError, HostError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.names import LABEL
-from weave_cli.deploy import services
-from weave_cli.deploy.resumer import list_resumers
-from weave_cli.deploy.service_units import (
+from weave_cli.deploy.helper.resume_container import list_resumers
+from weave_cli.deploy.systemd import services
+from weave_cli.deploy.systemd.service_units import (
     DROP_IN,
     PLUGIN_UNIT,
     RECOVERY_UNIT,

@@ -7,7 +7,7 @@ import pytest
 from tests.unit.lifecycle.change_records import check_refused
 from tests.unit.net.tokens import TOKEN
 from weave_cli.base.host_files import on_host
-from weave_cli.deploy.host_config import config_path
+from weave_cli.deploy.config.host_config import config_path
 from weave_cli.lifecycle.membership.enrolment import Enrolment
 
 _HOST = "127.0.0.1"

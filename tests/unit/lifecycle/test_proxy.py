@@ -17,11 +17,11 @@ from weave_cli.cli import root
 from weave_cli.cli.launch import stop_actions as stop
 from weave_cli.cli.output.progress import Progress
 from weave_cli.deploy import proxy_beacon
-from weave_cli.deploy.config_values import collect_values, expand_values
-from weave_cli.deploy.launch_options import LaunchOptions, make_daemon, make_launch_options, make_proxy
+from weave_cli.deploy.config.launch_options import LaunchOptions, make_daemon, make_launch_options, make_proxy
+from weave_cli.deploy.config.values import collect_values, expand_values
 from weave_cli.deploy.own_containers import AlreadyRunningError, NameInUseError
 from weave_cli.deploy.specs import make_proxy_spec
-from weave_cli.engine.client import Docker
+from weave_cli.engine.connection.client import Docker
 from weave_cli.lifecycle import local_host
 from weave_cli.lifecycle.checks import ports, proxy
 from weave_cli.lifecycle.checks.ports import check_port

@@ -5,8 +5,8 @@ import pytest
 from tests.fakes.reporter import FakeReporter
 from tests.unit.lifecycle.plans import apply, plan_reset, plan_stop_proxy
 from weave_cli.base.settings import read_settings
-from weave_cli.deploy.config_values import collect_values
-from weave_cli.deploy.launch_options import make_launch_options
+from weave_cli.deploy.config.launch_options import make_launch_options
+from weave_cli.deploy.config.values import collect_values
 from weave_cli.lifecycle.checks.proxy import resolve_proxy
 
 

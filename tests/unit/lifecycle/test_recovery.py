@@ -9,8 +9,8 @@ from tests.unit.lifecycle.change_records import check_refused, edit, read_everyt
 from tests.unit.lifecycle.machine import Killed
 from weave_cli.base.errors import DockerError
 from weave_cli.cli.launch import recovery_main
-from weave_cli.deploy.host_config import config_path
-from weave_cli.deploy.launch_options import LaunchOptions
+from weave_cli.deploy.config.host_config import config_path
+from weave_cli.deploy.config.launch_options import LaunchOptions
 from weave_cli.deploy.own_containers import AlreadyRunningError
 from weave_cli.lifecycle.change import prepare_relaunch
 
@@ -57,7 +57,9 @@ def test_a_broken_proxy_does_not_restart_the_router(machine):
 def test_the_job_gives_up_but_waits_for_docker(mocker):
     mocker.patch.object(recovery_main, "host_lock", nullcontext)
     mocker.patch("time.sleep")
-    mocker.patch("weave_cli.engine.client.open_docker", side_effect=[DockerError("down")] * 9 + [None] * 9)
+    mocker.patch(
+        "weave_cli.engine.connection.client.open_docker", side_effect=[DockerError("down")] * 9 + [None] * 9
+    )
     job = mocker.patch(
         "weave_cli.lifecycle.interrupted_changes.run_job",
         side_effect=lambda _, is_last_attempt: is_last_attempt,

@@ -10,7 +10,7 @@ from tests.unit.lifecycle.change_records import check_refused
 from tests.unit.lifecycle.machine import VOLUME
 from weave_cli.base.errors import RouterError
 from weave_cli.base.host_files import on_host
-from weave_cli.deploy.host_config import config_path
+from weave_cli.deploy.config.host_config import config_path
 from weave_cli.router_api.sync import CHANGE_TIMEOUT_S, RouterClient, RouterHangsError
 
 

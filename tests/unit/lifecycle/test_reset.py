@@ -22,9 +22,9 @@ from weave_cli.base.settings import Settings, read_settings
 from weave_cli.deploy import own_containers
 from weave_cli.deploy.own_containers import NameInUseError
 from weave_cli.deploy.state_files import backup_path
-from weave_cli.engine import docker_retry
-from weave_cli.engine.client import Docker
-from weave_cli.engine.docker_retry import DockerRetry
+from weave_cli.engine.connection import docker_retry
+from weave_cli.engine.connection.client import Docker
+from weave_cli.engine.connection.docker_retry import DockerRetry
 from weave_cli.lifecycle import reset
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.router.peers.name_history import NameHistory

@@ -13,7 +13,7 @@ from tests.unit.lifecycle.plans import apply, plan_stop
 from weave_cli.base.errors import DockerError
 from weave_cli.base.names import CONTENT_LABEL, PASSWORD_FILE, image_name
 from weave_cli.base.settings import Settings, read_settings
-from weave_cli.deploy import resumer
+from weave_cli.deploy.helper import resume_container
 from weave_cli.engine.lookup import find_our_container
 from weave_cli.lifecycle.resume import resume
 from weave_cli.lifecycle.session import Session
@@ -58,7 +58,7 @@ def start_resumer(
 ) -> Callable[[], None]:
     def start() -> None:
         (tmp_path / "resume").write_bytes(engine.containers["weave"].files[_RECORD][1])
-        monkeypatch.setattr(resumer, "_RECORD", tmp_path / "resume")
+        monkeypatch.setattr(resume_container, "_RECORD", tmp_path / "resume")
         resume(Session(engine.client, make_fake_host(engine), settings, FakeReporter()))
 
     return start

@@ -13,7 +13,7 @@ from tests.unit.lifecycle.plans import apply, plan_stop_plugin
 from weave_cli.base.errors import DockerError
 from weave_cli.base.names import SWARM_DRIVER
 from weave_cli.base.settings import Settings, read_settings
-from weave_cli.deploy.launch_options import make_launch_options
+from weave_cli.deploy.config.launch_options import make_launch_options
 from weave_cli.deploy.own_containers import NameInUseError
 from weave_cli.engine import lookup
 from weave_cli.lifecycle.change import prepare_managed

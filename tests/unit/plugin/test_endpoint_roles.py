@@ -8,7 +8,7 @@ import pytest
 
 from tests.unit.plugin.drivers import POOL, Host, running_drivers
 from weave_cli.base.errors import UsageError, WeaveError
-from weave_cli.engine.facts import MAC_OPTION
+from weave_cli.engine.container_values import MAC_OPTION
 from weave_cli.net.container_isolation import KEY_PREFIX, POOL_ID_SUFFIX
 from weave_cli.net.network_config import NetworkConfig
 from weave_cli.net.roles import HUB_OPTION, Role, read_role

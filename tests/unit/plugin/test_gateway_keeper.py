@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from weave_cli.base.errors import HostError, WeaveError
-from weave_cli.engine.failed_starts import STARTS_LATER
+from weave_cli.engine.restarts.failed_starts import STARTS_LATER
 from weave_cli.plugin import gateway_keeper
 from weave_cli.plugin.journal import Journal
 

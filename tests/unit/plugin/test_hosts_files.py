@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from weave_cli.engine.client import EngineFacts
+from weave_cli.engine.connection.client import EngineFacts
 from weave_cli.plugin.hosts_files import HostsFiles
 
 _DEFAULTS = "127.0.0.1\tlocalhost\n::ffff:10.32.0.14\tadded\n"

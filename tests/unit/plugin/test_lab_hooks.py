@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.lab.fault_hooks import sitecustomize
+from tests.lab.helpers.fault_hooks import sitecustomize
 
 
 async def test_fault_fires_once_at_the_given_call_and_moment(

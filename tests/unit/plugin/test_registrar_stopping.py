@@ -9,8 +9,8 @@ from tests.fakes.until import until
 from tests.unit.plugin.registrar_host import running_registrar
 from tests.unit.plugin.started_containers import start
 from weave_cli.attach.registrar.stop_signals import StopSignals
+from weave_cli.engine.container_values import require_running
 from weave_cli.engine.events import ContainerEvent, read_event
-from weave_cli.engine.facts import require_running
 from weave_cli.router_api.container_records import Health, format_record, parse_record
 
 

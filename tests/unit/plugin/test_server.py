@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from weave_cli.base.errors import HostError, RouterError, UsageError
-from weave_cli.engine.facts import MAC_OPTION
+from weave_cli.engine.container_values import MAC_OPTION
 from weave_cli.plugin.listener import DriverSocket
 from weave_cli.plugin.protocol import BadRequestError
 from weave_cli.plugin.server import DriverServer

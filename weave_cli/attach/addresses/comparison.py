@@ -12,7 +12,7 @@ from typing import Final
 from weave_cli.attach.addresses.messages import Container, Containers, Read, Usage
 from weave_cli.attach.addresses.states import State, Trigger
 from weave_cli.attach.addresses.table import AddressEntry, AddressTable, ContainerAddress, Key
-from weave_cli.engine.facts import CONTAINER_ID
+from weave_cli.engine.container_values import CONTAINER_ID
 from weave_cli.net.addresses import Cidr, format_address
 from weave_cli.router_api.report.address_use import RECOVERED_OWNER
 

@@ -17,9 +17,9 @@ from weave_cli.engine.attachments import (
     list_networks_using,
     read_resources_in_use,
 )
-from weave_cli.engine.client import Docker, read_engine_facts
+from weave_cli.engine.connection.client import Docker, read_engine_facts
+from weave_cli.engine.container_values import CONTAINER_ID, read_row_name
 from weave_cli.engine.docker_network import DockerNetwork
-from weave_cli.engine.facts import CONTAINER_ID, read_row_name
 from weave_cli.engine.lookup import inspect_rows, list_container_rows
 from weave_cli.engine.network_references import list_joined
 from weave_cli.host.devices.bridge_addresses import list_addresses_or_warn

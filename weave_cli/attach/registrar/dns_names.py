@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from weave_cli.engine.facts import CONTAINER_ID, RunningContainer
+from weave_cli.engine.container_values import CONTAINER_ID, RunningContainer
 from weave_cli.router_api.aio import AsyncRouterClient
 
 

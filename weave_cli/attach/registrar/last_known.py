@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from weave_cli.attach.registrar.dns_names import DnsName
 from weave_cli.base.names import HOST_LINK_PREFIX, host_link
-from weave_cli.engine.facts import RunningContainer
+from weave_cli.engine.container_values import RunningContainer
 from weave_cli.router_api.container_records import ContainerRecord
 
 

@@ -14,8 +14,8 @@ from weave_cli.attach.traefik_settings import read_used_labels
 from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import DockerError
 from weave_cli.engine.async_client import AsyncDockerClient
+from weave_cli.engine.container_values import RunningContainer
 from weave_cli.engine.events import Event
-from weave_cli.engine.facts import RunningContainer
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.container_records import ContainerRecord, Health
 

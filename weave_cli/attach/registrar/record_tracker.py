@@ -12,9 +12,9 @@ from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.attach.registrar.work_queue import WorkQueue
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.engine.async_client import AsyncDockerClient, Inspection
-from weave_cli.engine.errors import QueryError
+from weave_cli.engine.connection.errors import QueryError
+from weave_cli.engine.container_values import RunningContainer
 from weave_cli.engine.events import Event
-from weave_cli.engine.facts import RunningContainer
 from weave_cli.router_api.aio import AsyncRouterClient
 
 #: Events do not show a container's network mode, so each one that runs for this long is inspected.

@@ -30,9 +30,9 @@ from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.attach.registrar.work_queue import WorkQueue
 from weave_cli.base.errors import DockerError, RouterError
 from weave_cli.engine.async_client import AsyncDockerClient, Inspection
-from weave_cli.engine.errors import QueryError
+from weave_cli.engine.connection.errors import QueryError
+from weave_cli.engine.container_values import RunningContainer
 from weave_cli.engine.events import HEALTH_ACTIONS, ContainerEvent, Event
-from weave_cli.engine.facts import RunningContainer
 from weave_cli.engine.listed import read_listed
 from weave_cli.engine.lookup import list_container_rows
 from weave_cli.net.addresses import format_address

@@ -10,8 +10,8 @@ import re
 import signal
 from typing import Final
 
+from weave_cli.engine.container_values import RunningContainer
 from weave_cli.engine.events import ContainerEvent, Event
-from weave_cli.engine.facts import RunningContainer
 
 _DEFAULT_TIMEOUT_S: Final = 10
 #: Time for Docker to kill the container after the timeout.

@@ -11,8 +11,8 @@ from weave_cli.base.lock import host_lock
 from weave_cli.base.names import BRIDGE, BRIDGE_VETH_PEER_PREFIX, BRIDGE_VETH_PREFIX
 from weave_cli.cli.commands.bridge_type import find_bridge_type
 from weave_cli.cli.framework.session import root_session
+from weave_cli.deploy.config.stored_limit import refuse_if_limited
 from weave_cli.deploy.start_advice import read_start_advice
-from weave_cli.deploy.stored_limit import refuse_if_limited
 from weave_cli.host.devices.veth import join_bridges
 from weave_cli.host.firewall.own_rules import ensure_rules_without_router, read_exposures
 from weave_cli.router_api.sync import RouterClient

@@ -18,10 +18,10 @@ from weave_cli.cli.doctor.checks.discovery import SELINUX_REMEDY, find_network_p
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.framework.session import docker_session
 from weave_cli.cli.output.console import format_list
+from weave_cli.deploy.config.stored_limit import read_only_networks
 from weave_cli.deploy.router_call import call_router
 from weave_cli.deploy.status import read_report
-from weave_cli.deploy.stored_limit import read_only_networks
-from weave_cli.engine.client import open_docker, read_info
+from weave_cli.engine.connection.client import open_docker, read_info
 from weave_cli.net.only_networks import Use, describe_refusal, format_option
 from weave_cli.router_api.container_calls import disable_discovery, enable_discovery, list_discovery
 from weave_cli.router_api.discovery import DEFAULT_PREFIXES, DiscoveryStatus, parse_prefixes

@@ -16,10 +16,10 @@ from weave_cli.base.names import DEFAULT_DOMAIN, EXTERN_OWNER
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.framework.output_options import get_output, report_no_effect
 from weave_cli.deploy.router_call import RouterStoppedError, call_router
-from weave_cli.deploy.services import format_log_command
 from weave_cli.deploy.status import read_report
+from weave_cli.deploy.systemd.services import format_log_command
 from weave_cli.engine import lookup
-from weave_cli.engine.facts import RunningContainer
+from weave_cli.engine.container_values import RunningContainer
 from weave_cli.host.netlink.netns import read_guest_addresses
 from weave_cli.net.addresses import Address, format_address, split_addresses
 from weave_cli.router_api.dns_client import (

@@ -17,7 +17,7 @@ from weave_cli.base.settings import Settings
 from weave_cli.cli.framework.location import Needs
 from weave_cli.cli.framework.remote import run_remotely
 from weave_cli.deploy.own_containers import kill_container, remove_container
-from weave_cli.engine.client import Docker, open_docker
+from weave_cli.engine.connection.client import Docker, open_docker
 from weave_cli.engine.lookup import list_container_rows
 from weave_cli.net.addresses import is_address_spec
 

@@ -13,10 +13,10 @@ from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, GUEST_LINK
 from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.base.settings import Settings
 from weave_cli.cli.members.sole_services import report_sole_services
-from weave_cli.deploy.boot_guard import plan_boot_guard_removal
 from weave_cli.deploy.status import read_report
+from weave_cli.deploy.systemd.boot_guard import plan_boot_guard_removal
 from weave_cli.engine import lookup
-from weave_cli.engine.client import Docker
+from weave_cli.engine.connection.client import Docker
 from weave_cli.host.devices.guest import read_guest
 from weave_cli.host.firewall.facts import FirewallFacts
 from weave_cli.host.firewall.own_rules import plan_chains, read_exposures

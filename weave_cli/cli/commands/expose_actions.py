@@ -31,9 +31,9 @@ from weave_cli.cli.commands.expose_network import (
 from weave_cli.cli.framework.options import split_addresses_only
 from weave_cli.cli.framework.output_options import emit_addresses, print_dry_run
 from weave_cli.cli.framework.session import root_session
-from weave_cli.deploy.boot_guard import update_boot_guard
+from weave_cli.deploy.config.stored_limit import refuse_if_limited
 from weave_cli.deploy.router_call import call_router, explain_unreachable, is_router_down, wait_for_router
-from weave_cli.deploy.stored_limit import refuse_if_limited
+from weave_cli.deploy.systemd.boot_guard import update_boot_guard
 from weave_cli.host.devices.bridge import announce_exposed, ensure_exposed, read_exposed, remove_exposed
 from weave_cli.host.firewall.facts import Exposure
 from weave_cli.host.firewall.own_rules import ensure_rules_without_router, read_exposures

@@ -15,8 +15,8 @@ from weave_cli.base.settings import Settings
 from weave_cli.cli.commands.expose_dns import explain_names, updating_resolved
 from weave_cli.cli.doctor.checks.exposure_routing import check_admitted_hosts, check_exposed_routes
 from weave_cli.cli.doctor.peer_facts import read_peers
-from weave_cli.deploy.boot_guard import plan_boot_guard_removal
 from weave_cli.deploy.router_call import call_router
+from weave_cli.deploy.systemd.boot_guard import plan_boot_guard_removal
 from weave_cli.host.system.sysctls import list_disabled_forwarding
 from weave_cli.net.addresses import Cidr, parse_cidr
 from weave_cli.router_api import exposures

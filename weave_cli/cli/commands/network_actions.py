@@ -34,10 +34,10 @@ from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.framework.session import docker_session
 from weave_cli.cli.output.console import format_list
 from weave_cli.deploy.router_call import call_router
-from weave_cli.deploy.services import format_log_command
 from weave_cli.deploy.status import read_report
+from weave_cli.deploy.systemd.services import format_log_command
 from weave_cli.engine.attachments import list_driver_networks
-from weave_cli.engine.client import Docker, open_docker, read_engine_facts
+from weave_cli.engine.connection.client import Docker, open_docker, read_engine_facts
 from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.net.addresses import is_ipv6, parse_cidr, parse_subnet
 from weave_cli.net.container_isolation import ISOLATE_CONTAINERS

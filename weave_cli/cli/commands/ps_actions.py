@@ -14,7 +14,7 @@ from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.framework.output_options import get_output, report_no_effect
 from weave_cli.cli.output.console import format_list
 from weave_cli.engine import lookup
-from weave_cli.engine.facts import SHORT_ID_LENGTH, RunningContainer
+from weave_cli.engine.container_values import SHORT_ID_LENGTH, RunningContainer
 from weave_cli.engine.listed import read_listed
 from weave_cli.host.devices.container_links import read_peer_addresses
 from weave_cli.host.devices.guest import find_guest_ports

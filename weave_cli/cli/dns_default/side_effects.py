@@ -8,8 +8,8 @@ from functools import partial
 from typing import Final
 
 from weave_cli.base.names import PLUGIN_DRIVERS
-from weave_cli.engine.client import Docker
-from weave_cli.engine.facts import Facts, read_networks, uses_other_namespace
+from weave_cli.engine.connection.client import Docker
+from weave_cli.engine.container_values import Facts, read_networks, uses_other_namespace
 from weave_cli.engine.lan_networks import LAN_DRIVERS, is_lan
 from weave_cli.engine.lookup import list_network_rows
 from weave_cli.host.netlink.links import dump_addresses, dump_links

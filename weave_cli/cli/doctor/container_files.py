@@ -13,7 +13,7 @@ from io import BytesIO
 from typing import Final
 
 from weave_cli.base.host_files import follow_links, on_host
-from weave_cli.engine.facts import Facts
+from weave_cli.engine.container_values import Facts
 
 _MAX_RESOLV_CONF_BYTES: Final = 8192
 #: Lists that block advertising have a few megabytes.

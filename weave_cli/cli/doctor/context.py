@@ -10,15 +10,15 @@ from weave_cli.base.errors import DockerError, HostError, RouterError, StoreErro
 from weave_cli.base.names import PLUGIN_CONTAINER, PROXY_CONTAINER
 from weave_cli.base.settings import Settings
 from weave_cli.cli.doctor.peer_facts import PeerFacts, read_peers
-from weave_cli.deploy.config_recovery import find_config
-from weave_cli.deploy.config_values import collect_values, expand_values
-from weave_cli.deploy.host_config import HostConfig, read_config
+from weave_cli.deploy.config.host_config import HostConfig, read_config
+from weave_cli.deploy.config.launch_options import LaunchOptions
+from weave_cli.deploy.config.recovery import find_config
+from weave_cli.deploy.config.values import collect_values, expand_values
 from weave_cli.deploy.host_state import Pending
-from weave_cli.deploy.launch_options import LaunchOptions
-from weave_cli.deploy.services import find_service
+from weave_cli.deploy.systemd.services import find_service
 from weave_cli.engine import lookup
-from weave_cli.engine.client import Docker, open_docker
-from weave_cli.engine.facts import OurContainer
+from weave_cli.engine.connection.client import Docker, open_docker
+from weave_cli.engine.container_values import OurContainer
 from weave_cli.engine.managed_spec import ManagedPlugin
 from weave_cli.lifecycle.pending import read_pending
 from weave_cli.net.addresses import Cidr, parse_trusted_subnets

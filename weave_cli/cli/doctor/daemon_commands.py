@@ -5,7 +5,7 @@ from __future__ import annotations
 from weave_cli.base.fixes import Fix, Safe, advise, paste
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.deploy.start_advice import FIRST_LAUNCH, can_resume
-from weave_cli.engine.facts import OurContainer
+from weave_cli.engine.container_values import OurContainer
 
 
 def format_start(context: CheckContext, component: str) -> Fix:

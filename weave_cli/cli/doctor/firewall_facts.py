@@ -24,7 +24,7 @@ from weave_cli.cli.doctor.daemon_commands import format_resume
 from weave_cli.cli.doctor.findings import Finding, Verdict
 from weave_cli.cli.doctor.firewall_state import FirewallState
 from weave_cli.engine.attachments import list_driver_networks
-from weave_cli.engine.client import read_info
+from weave_cli.engine.connection.client import read_info
 from weave_cli.host.devices.bridge import read_bridge
 from weave_cli.host.firewall import iptables, own_rules
 from weave_cli.host.firewall.facts import FirewallFacts, IsolatedExposure

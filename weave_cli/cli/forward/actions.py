@@ -19,8 +19,8 @@ from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.framework.remote import ensure_helper_image
 from weave_cli.cli.output.console import print_error
 from weave_cli.cli.output.progress import Progress
-from weave_cli.deploy.helper_container import open_helper
-from weave_cli.deploy.helper_request import HelperRequest
+from weave_cli.deploy.helper.helper_container import open_helper
+from weave_cli.deploy.helper.helper_request import HelperRequest
 from weave_cli.deploy.proxy_bypass import bypass_proxy
 from weave_cli.net.addresses import (
     check_assignable,

@@ -26,7 +26,7 @@ from weave_cli.cli.forward.frames import (
     decode_error,
 )
 from weave_cli.cli.forward.tunnel import LinkClosedError, Tunnel
-from weave_cli.deploy.helper_container import STDOUT, FrameReader, HelperConnectionError
+from weave_cli.deploy.helper.helper_container import STDOUT, FrameReader, HelperConnectionError
 
 #: Further clients wait in the listen queue. With the window, this bounds the memory of both ends.
 MAX_CONNECTIONS: Final = 500

@@ -21,11 +21,11 @@ from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import Settings
 from weave_cli.cli.forward.frames import PING_INTERVAL_S, SILENCE_LIMIT_S
 from weave_cli.cli.output.progress import Progress
-from weave_cli.deploy.helper_container import create_container, remove_container, start_container
+from weave_cli.deploy.helper.helper_container import create_container, remove_container, start_container
 from weave_cli.deploy.own_containers import make_labels
 from weave_cli.engine import lookup
-from weave_cli.engine.client import open_docker
-from weave_cli.engine.streams import open_stream
+from weave_cli.engine.connection.client import open_docker
+from weave_cli.engine.connection.streams import open_stream
 from weave_cli.host.netlink.netns import call_in_namespace_fd
 from weave_cli.net.addresses import split_address_specs
 from weave_cli.net.roles import HUB_OPTION

@@ -14,7 +14,7 @@ from typing import Final
 
 from weave_cli.base.settings import Settings
 from weave_cli.engine import lookup
-from weave_cli.engine.facts import Facts, read_endpoints
+from weave_cli.engine.container_values import Facts, read_endpoints
 from weave_cli.engine.lan_networks import LAN_DRIVERS
 from weave_cli.host.netlink.netns import call_in_namespace
 

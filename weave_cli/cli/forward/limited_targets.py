@@ -23,7 +23,7 @@ from weave_cli.cli.forward.targets import (
     is_address,
     look_up,
 )
-from weave_cli.engine.facts import SHORT_ID_LENGTH, read_row_name
+from weave_cli.engine.container_values import SHORT_ID_LENGTH, read_row_name
 from weave_cli.net.addresses import normalize_ip
 from weave_cli.router_api.container_records import Health, list_scoped_names
 from weave_cli.router_api.discovery import ONEOFF_LABEL, SERVICE_LABEL

@@ -2,8 +2,8 @@
 
     python -m weave_cli.cli.forward.relay
 
-Stdin carries a request (deploy/helper_request.py) whose words are a RelayRequest, then frames. The relay
-exits at the end of stdin, so it never outlives the command.
+Stdin carries a request (deploy/helper/helper_request.py) whose words are a RelayRequest, then frames. The
+relay exits at the end of stdin, so it never outlives the command.
 """
 
 from __future__ import annotations
@@ -41,9 +41,9 @@ from weave_cli.cli.forward.limited_targets import LimitedTarget
 from weave_cli.cli.forward.targets import Directory, find_destination, is_address
 from weave_cli.cli.forward.tunnel import LinkClosedError, Tunnel, TunnelLink
 from weave_cli.cli.output.console import BUG_HINT, describe_bug, print_stderr
-from weave_cli.deploy.helper_request import read_request
+from weave_cli.deploy.config.stored_limit import read_only_networks
+from weave_cli.deploy.helper.helper_request import read_request
 from weave_cli.deploy.status import read_report
-from weave_cli.deploy.stored_limit import read_only_networks
 from weave_cli.engine import lookup
 from weave_cli.net.addresses import is_ipv6
 

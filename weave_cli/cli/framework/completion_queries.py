@@ -13,8 +13,8 @@ from contextlib import closing
 from typing import Any
 
 from weave_cli.base.settings import Settings
-from weave_cli.engine.api_version import VERSION_HEADER, learn_version
-from weave_cli.engine.transport import connect, request_headers, request_target
+from weave_cli.engine.connection.api_version import VERSION_HEADER, learn_version
+from weave_cli.engine.connection.transport import connect, request_headers, request_target
 from weave_cli.router_api.transport import connect_to_router
 
 

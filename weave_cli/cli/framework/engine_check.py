@@ -12,7 +12,7 @@ from weave_cli.base.docker_service import SNAP
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import Settings, host_root, read_settings
-from weave_cli.engine.support import check_supported, is_snap
+from weave_cli.engine.connection.support import check_supported, is_snap
 
 Notice = Callable[[str, NoticeCode], None]
 
@@ -35,7 +35,7 @@ def check_engine_for(command: str | None, notice: Notice) -> None:
 
 def check_engine(settings: Settings, notice: Notice) -> None:
     """Raise UnsupportedEngineError, or warn about a snap."""
-    from weave_cli.engine.client import read_info
+    from weave_cli.engine.connection.client import read_info
 
     info = {}
     with suppress(DockerError):  # each command has its own way to report that Docker is down

@@ -18,16 +18,16 @@ from weave_cli.cli.framework.location import Needs, RemoteCommand
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.output.console import write_file
 from weave_cli.cli.output.progress import Progress
-from weave_cli.deploy.extra_options import resolve_variables
-from weave_cli.deploy.helper_container import STDOUT, OnOutput, run_in_container, run_in_helper
-from weave_cli.deploy.helper_request import HelperRequest
+from weave_cli.deploy.config.extra_options import resolve_variables
+from weave_cli.deploy.helper.helper_container import STDOUT, OnOutput, run_in_container, run_in_helper
+from weave_cli.deploy.helper.helper_request import HelperRequest
 from weave_cli.deploy.image.architecture import find_foreign_architecture
 from weave_cli.deploy.image.builder import build_image, ensure_image, find_image, list_images
 from weave_cli.deploy.image.recipe import find_content_id
-from weave_cli.engine.client import open_docker, read_info
-from weave_cli.engine.errors import QueryError
+from weave_cli.engine.connection.client import open_docker, read_info
+from weave_cli.engine.connection.errors import QueryError
+from weave_cli.engine.connection.support import check_supported
 from weave_cli.engine.lookup import find_image_id, inspect_container
-from weave_cli.engine.support import check_supported
 
 
 class RemoteCommandError(DockerError):

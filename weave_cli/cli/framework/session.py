@@ -11,8 +11,8 @@ from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.framework.location import Needs, runs_remotely
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.output.progress import Progress
-from weave_cli.engine.client import Docker, open_docker
-from weave_cli.engine.docker_retry import wait_for_docker
+from weave_cli.engine.connection.client import Docker, open_docker
+from weave_cli.engine.connection.docker_retry import wait_for_docker
 from weave_cli.lifecycle.checks.host import check_machine
 
 

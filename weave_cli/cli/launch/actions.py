@@ -19,12 +19,13 @@ from weave_cli.cli.framework.session import docker_session, exclusive_session
 from weave_cli.cli.launch.command_class import FALSE_FLAGS
 from weave_cli.cli.members.tokens import add_token
 from weave_cli.cli.output.progress import Progress
-from weave_cli.deploy import flags, services
 from weave_cli.deploy.builds import warn_about_outdated
-from weave_cli.deploy.config_values import NAMES, parse_name
-from weave_cli.deploy.host_config import HostConfig, read_config
-from weave_cli.deploy.launch_options import Component, LaunchOptions, make_launch_options
+from weave_cli.deploy.config import flags
+from weave_cli.deploy.config.host_config import HostConfig, read_config
+from weave_cli.deploy.config.launch_options import Component, LaunchOptions, make_launch_options
+from weave_cli.deploy.config.values import NAMES, parse_name
 from weave_cli.deploy.status import read_report
+from weave_cli.deploy.systemd import services
 from weave_cli.host.system import systemd
 from weave_cli.lifecycle.change import (
     Change,

@@ -21,7 +21,7 @@ from weave_cli.cli.launch.options import (
 )
 
 if TYPE_CHECKING:
-    from weave_cli.deploy.launch_options import Component, LaunchOptions
+    from weave_cli.deploy.config.launch_options import Component, LaunchOptions
 
 _DAEMONS: Final = ("router", "plugin", "proxy")
 

@@ -7,7 +7,7 @@ from typing import Final
 import click
 
 from weave_cli.daemon.options import Section
-from weave_cli.deploy.flags import DECLARED
+from weave_cli.deploy.config.flags import DECLARED
 
 #: The options that begin each section, with those of the commands themselves. The daemons' others follow.
 LEADING: Final = {

@@ -23,7 +23,7 @@ from weave_cli.daemon.proxy_options import ProxyOptions
 from weave_cli.daemon.router_options import RouterOptions
 
 if TYPE_CHECKING:
-    from weave_cli.deploy.launch_options import LaunchOptions
+    from weave_cli.deploy.config.launch_options import LaunchOptions
 
 _P = ParamSpec("_P")
 _Decorator = Callable[[Any], Any]

@@ -1,4 +1,4 @@
-"""Entry point of the recovery job: see deploy/recovery_job.py."""
+"""Entry point of the recovery job: see deploy/helper/recovery_job.py."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def main() -> None:
 
 def _attempt(progress: Progress, *, is_last: bool) -> bool:
     # Imported late: the job is normally removed while it waits.
-    from weave_cli.engine.client import open_docker
+    from weave_cli.engine.connection.client import open_docker
     from weave_cli.lifecycle.interrupted_changes import run_job
     from weave_cli.lifecycle.local_host import LOCAL_HOST
     from weave_cli.lifecycle.session import Session

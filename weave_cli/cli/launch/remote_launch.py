@@ -14,7 +14,7 @@ from weave_cli.cli.members.tokens import read_token_file
 from weave_cli.deploy.address_pools import check_pools_as_client
 from weave_cli.deploy.image.builder import list_images
 from weave_cli.deploy.own_containers import has_volume
-from weave_cli.engine.client import open_docker
+from weave_cli.engine.connection.client import open_docker
 from weave_cli.lifecycle.membership.passwords import read_passwords_for_remote
 
 

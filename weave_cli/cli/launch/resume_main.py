@@ -1,4 +1,4 @@
-"""Entry point of the container that `weave stop` leaves: see deploy/resumer.py."""
+"""Entry point of the container that `weave stop` leaves: see deploy/helper/resume_container.py."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from weave_cli.base.errors import WeaveError
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.output.console import print_error
 from weave_cli.cli.output.progress import Progress
-from weave_cli.engine.client import open_docker
+from weave_cli.engine.connection.client import open_docker
 from weave_cli.lifecycle.local_host import LOCAL_HOST
 from weave_cli.lifecycle.resume import resume
 from weave_cli.lifecycle.session import Session

@@ -10,10 +10,10 @@ from weave_cli.base.interrupts import FINISHED, uninterruptible
 from weave_cli.cli.dns_default import changes as dns_default
 from weave_cli.cli.framework.output_options import get_output, print_dry_run
 from weave_cli.cli.framework.session import docker_session, exclusive_session
-from weave_cli.deploy.launch_options import Component
+from weave_cli.deploy.config.launch_options import Component
 from weave_cli.deploy.observation import read_stored_settings
 from weave_cli.deploy.proxy_beacon import points_to_proxy
-from weave_cli.engine.docker_retry import DockerRetry
+from weave_cli.engine.connection.docker_retry import DockerRetry
 from weave_cli.lifecycle.change import prepare_reset, prepare_stop
 from weave_cli.lifecycle.executor import execute
 from weave_cli.lifecycle.local_host import LOCAL_HOST

@@ -9,7 +9,7 @@ from typing import Final
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import UsageError
 from weave_cli.base.settings import read_settings
-from weave_cli.deploy.launch_options import LaunchOptions
+from weave_cli.deploy.config.launch_options import LaunchOptions
 from weave_cli.net.join_token import PREFIX, parse_token
 
 _MAX_FILE_SIZE: Final = 64 * 1024

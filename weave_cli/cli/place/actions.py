@@ -22,7 +22,7 @@ from weave_cli.cli.place.project import RECORD, Project, ProjectError, ProjectFi
 from weave_cli.cli.place.resolvers import Zone, plan_names, read_resolver
 from weave_cli.deploy.router_call import call_router
 from weave_cli.deploy.status import read_report
-from weave_cli.engine.client import open_docker
+from weave_cli.engine.connection.client import open_docker
 from weave_cli.engine.lookup import list_network_rows
 from weave_cli.net.network_definition import Definition
 from weave_cli.router_api.report.reports import Report

@@ -13,8 +13,8 @@ from weave_cli.cli.place.compose import Config, is_on
 from weave_cli.cli.place.networks import Network
 from weave_cli.cli.place.project import RECORD, Project
 from weave_cli.deploy.own_containers import inspect_volume
-from weave_cli.engine.client import Docker
-from weave_cli.engine.facts import read_networks, read_row_name
+from weave_cli.engine.connection.client import Docker
+from weave_cli.engine.container_values import read_networks, read_row_name
 from weave_cli.engine.lookup import inspect_image, list_container_rows
 from weave_cli.router_api.discovery import ONEOFF_LABEL, PROJECT_LABEL, SERVICE_LABEL
 from weave_cli.router_api.report.host_states import HostState, list_hosts

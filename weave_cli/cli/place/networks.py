@@ -14,8 +14,8 @@ from weave_cli.cli.framework.location import Needs, runs_remotely
 from weave_cli.cli.framework.remote import run_remotely_as_json
 from weave_cli.cli.place.compose import Config
 from weave_cli.cli.place.project import RECORD, Project, ProjectError
+from weave_cli.engine.container_values import Facts
 from weave_cli.engine.docker_network import list_subnets
-from weave_cli.engine.facts import Facts
 from weave_cli.net.network_definition import Definition
 from weave_cli.net.only_networks import NETWORK_NAME, format_option
 from weave_cli.net.reserved_networks import check_not_reserved

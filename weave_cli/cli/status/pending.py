@@ -11,11 +11,11 @@ from weave_cli.base.secret_files import DamagedFileError
 from weave_cli.base.settings import Settings, host_root
 from weave_cli.base.unix_connection import has_listener
 from weave_cli.cli.doctor.checks.withheld_labels import check_withheld_labels
-from weave_cli.deploy import services
-from weave_cli.deploy.host_config import read_config
+from weave_cli.deploy.config.host_config import read_config
 from weave_cli.deploy.managed_plugin import find_ours
 from weave_cli.deploy.plugin_sockets import is_swarm_plugin_listening
-from weave_cli.engine.client import docker_api, open_docker
+from weave_cli.deploy.systemd import services
+from weave_cli.engine.connection.client import docker_api, open_docker
 from weave_cli.lifecycle.pending import read_pending
 from weave_cli.router_api.container_calls import list_discovery
 from weave_cli.router_api.sync import RouterClient

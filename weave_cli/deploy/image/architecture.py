@@ -10,7 +10,7 @@ from typing import Final
 from docker.errors import APIError
 
 from weave_cli.base.settings import Settings
-from weave_cli.engine.client import docker_api
+from weave_cli.engine.connection.client import docker_api
 
 #: Kernel machine names -> Docker architecture names.
 _ARCHITECTURES: Final = {

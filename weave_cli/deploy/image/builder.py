@@ -26,7 +26,7 @@ from weave_cli.deploy.image.recipe import (
     read_own_content,
 )
 from weave_cli.deploy.image.tarball import tar_chunks
-from weave_cli.engine.client import Docker, docker_errors
+from weave_cli.engine.connection.client import Docker, docker_errors
 from weave_cli.engine.lookup import find_image_id, inspect_rows, list_container_rows
 
 #: stale: built from a different installation. aged: system libraries have been updated since the build.

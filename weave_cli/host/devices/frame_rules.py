@@ -2,7 +2,7 @@
 
     (when(IS_ARP, PASS), require(IS_IPV4, IPV4_TTL.equals(255)))
 
-Rules apply in order until one gives a verdict; a frame that gets none passes. A frame that is too short for a
+Rules apply in order until one gives an action; a frame that gets none passes. A frame that is too short for a
 header that a rule reads is dropped, whereas BPF by itself would pass it. frame_fields.py names the fields.
 """
 
@@ -28,15 +28,15 @@ _RETURN: Final = 0x06
 _INSTRUCTION: Final = struct.Struct("=HBBI")
 
 
-class Verdict(Enum):
+class FilterAction(Enum):
     """The values are TC_ACT_UNSPEC, which continues with the next filter, and TC_ACT_SHOT."""
 
     PASS = 0xFFFFFFFF
     DROP = 2
 
 
-PASS: Final = Verdict.PASS
-DROP: Final = Verdict.DROP
+PASS: Final = FilterAction.PASS
+DROP: Final = FilterAction.DROP
 
 
 class Field(NamedTuple):
@@ -95,7 +95,7 @@ class _Block(NamedTuple):
 
 
 Condition = _Comparison | _AllOf | _NoneOf
-Rule = Verdict | _Block
+Rule = FilterAction | _Block
 Rules = Sequence[Rule]
 
 
@@ -112,7 +112,7 @@ def any_of(*conditions: Condition) -> Condition:
 
 
 def when(condition: Condition, *rules: Rule) -> Rule:
-    """Apply the rules if the condition holds. If they give no verdict, continue with the next rule."""
+    """Apply the rules if the condition holds. If they give no action, continue with the next rule."""
     return _Block(condition, rules)
 
 
@@ -128,7 +128,7 @@ class _Branch:
     if_false: _Step
 
 
-_Step = _Branch | Verdict
+_Step = _Branch | FilterAction
 
 
 class _FlowGraph:
@@ -140,7 +140,7 @@ class _FlowGraph:
 
     def _add_rules(self, rules: Rules, following: _Step) -> _Step:
         for rule in reversed(rules):
-            if isinstance(rule, Verdict):
+            if isinstance(rule, FilterAction):
                 following = rule
             else:
                 body = self._add_rules(rule.rules, following)
@@ -170,7 +170,7 @@ class _Instruction(NamedTuple):
 
 
 def compile_rules(rules: Rules) -> list[bytes]:
-    """Return the instructions of a classic BPF program that returns the value of the rules' verdict."""
+    """Return the instructions of a classic BPF program that returns the value of the rules' action."""
     graph = _FlowGraph(rules)
     instructions: list[_Instruction] = []
     positions: dict[_Step, int] = {}
@@ -183,9 +183,9 @@ def compile_rules(rules: Rules) -> list[bytes]:
             length = max(checked[branch], branch.comparison.field.header_end)
             for target in (branch.if_true, branch.if_false):
                 checked[target] = min(length, checked.get(target, length))
-    for verdict in (graph.start,) if isinstance(graph.start, Verdict) else Verdict:
-        positions[verdict] = len(instructions)
-        instructions.append(_Instruction(_RETURN, verdict.value))
+    for action in (graph.start,) if isinstance(graph.start, FilterAction) else FilterAction:
+        positions[action] = len(instructions)
+        instructions.append(_Instruction(_RETURN, action.value))
     program = []
     for following, (operation, operand, *targets) in enumerate(instructions, 1):
         jumps = (0 if target is None else positions[target] - following for target in targets)

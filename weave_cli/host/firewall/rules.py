@@ -173,7 +173,7 @@ RULES: Final = """
 -A WEAVE-DNS-GUARD -p {protocol} -m {protocol} --dport 53 -j DROP
 
 *mangle
-# deploy/boot_guard.py creates this chain at boot, and WEAVE-STRAY replaces it.
+# deploy/systemd/boot_guard.py creates this chain at boot, and WEAVE-STRAY replaces it.
 :WEAVE-BOOT  if never
 -I POSTROUTING -j WEAVE-BOOT
 

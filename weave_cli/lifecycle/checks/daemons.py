@@ -13,12 +13,11 @@ from weave_cli.base.names import DEFAULT_RANGE, PLUGIN_DRIVERS, SWARM_DRIVER
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.options import Option
-from weave_cli.deploy import flags, own_containers, services
-from weave_cli.deploy.config_values import DOCKER_ARGS, Values, expand_values
-from weave_cli.deploy.extra_options import parse_extra_options
-from weave_cli.deploy.host_config import CONFIG_FILE, HostConfig
-from weave_cli.deploy.host_state import HostState, select_applied
-from weave_cli.deploy.launch_options import (
+from weave_cli.deploy import own_containers
+from weave_cli.deploy.config import flags
+from weave_cli.deploy.config.extra_options import parse_extra_options
+from weave_cli.deploy.config.host_config import CONFIG_FILE, HostConfig
+from weave_cli.deploy.config.launch_options import (
     Component,
     Daemon,
     LaunchOptions,
@@ -26,8 +25,11 @@ from weave_cli.deploy.launch_options import (
     make_proxy,
     make_router,
 )
+from weave_cli.deploy.config.values import DOCKER_ARGS, Values, expand_values
+from weave_cli.deploy.host_state import HostState, select_applied
+from weave_cli.deploy.systemd import services
 from weave_cli.engine import lookup, networks
-from weave_cli.engine.client import Docker, docker_errors, read_engine_facts
+from weave_cli.engine.connection.client import Docker, docker_errors, read_engine_facts
 from weave_cli.host.firewall import common_ports
 from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.system import systemd

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from weave_cli.base.errors import UsageError
 from weave_cli.base.names import ALL_DRIVERS, MESH_NETWORK, SHARED_KEY_OPTION
 from weave_cli.engine.attachments import list_attachments, list_driver_networks
-from weave_cli.engine.client import Docker
+from weave_cli.engine.connection.client import Docker
 from weave_cli.host.devices.bridge import read_exposed
 from weave_cli.host.netlink.links import list_links
 from weave_cli.net.container_isolation import list_restrictions

@@ -14,9 +14,9 @@ from weave_cli.base.host_port import WILDCARDS
 from weave_cli.base.names import PROXY_PORT, PROXY_SOCKET
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings, host_root
-from weave_cli.deploy.config_values import Values, expand_values
-from weave_cli.deploy.launch_options import LaunchOptions
-from weave_cli.engine.client import Docker
+from weave_cli.deploy.config.launch_options import LaunchOptions
+from weave_cli.deploy.config.values import Values, expand_values
+from weave_cli.engine.connection.client import Docker
 from weave_cli.lifecycle.checks.dockerd_config import CERTIFICATE_FILES, DockerdConfig, read_dockerd_config
 from weave_cli.lifecycle.checks.ports import NeededPort
 from weave_cli.net.addresses import is_ipv6, is_loopback

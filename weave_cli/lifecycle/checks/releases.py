@@ -9,7 +9,7 @@ from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError, RouterError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.settings import Settings, is_older
-from weave_cli.deploy.config_values import expand_values
+from weave_cli.deploy.config.values import expand_values
 from weave_cli.deploy.host_state import HostState
 from weave_cli.router_api.sync import CHANGE_TIMEOUT_S, RouterClient
 

@@ -15,8 +15,8 @@ from weave_cli.base.host_port import host_of, parse_host_port
 from weave_cli.base.names import DEFAULT_RANGE
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
-from weave_cli.deploy import flags
-from weave_cli.deploy.launch_options import LaunchOptions
+from weave_cli.deploy.config import flags
+from weave_cli.deploy.config.launch_options import LaunchOptions
 from weave_cli.host.netlink.ip_sockets import has_ipv6, make_socket_address
 from weave_cli.host.system.own_addresses import is_own_address
 from weave_cli.host.system.peer_lookup import resolve_peer

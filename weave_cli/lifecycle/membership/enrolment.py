@@ -38,8 +38,12 @@ from weave_cli.base.secret_files import (
     write_secret_file,
 )
 from weave_cli.base.settings import Settings
-from weave_cli.deploy import flags, own_containers
-from weave_cli.deploy.config_values import (
+from weave_cli.deploy import own_containers
+from weave_cli.deploy.config import flags
+from weave_cli.deploy.config.host_config import CONFIG_FILE, HostConfig, read_config, write_config
+from weave_cli.deploy.config.launch_options import LaunchOptions
+from weave_cli.deploy.config.stored_limit import list_only_networks
+from weave_cli.deploy.config.values import (
     INHERITED,
     MESH_WIDE,
     PROTECTIONS,
@@ -49,11 +53,8 @@ from weave_cli.deploy.config_values import (
     describe_value,
     list_changed,
 )
-from weave_cli.deploy.host_config import CONFIG_FILE, HostConfig, read_config, write_config
-from weave_cli.deploy.launch_options import LaunchOptions
 from weave_cli.deploy.state_files import find_members_file, find_state_directory, has_state
-from weave_cli.deploy.stored_limit import list_only_networks
-from weave_cli.engine.client import Docker
+from weave_cli.engine.connection.client import Docker
 from weave_cli.host.system.identity import choose_peer_name
 from weave_cli.lifecycle.membership import admission
 from weave_cli.lifecycle.membership.join_client import JoinClient

@@ -18,7 +18,7 @@ from weave_cli.base.errors import WeaveError, describe_error
 from weave_cli.base.host_files import on_host
 from weave_cli.base.host_port import host_of, parse_host_port
 from weave_cli.base.secret_files import read_secret_file, write_secret_file
-from weave_cli.deploy.stored_limit import read_only_networks
+from weave_cli.deploy.config.stored_limit import read_only_networks
 from weave_cli.lifecycle.membership.join import advise_on_open_ports
 from weave_cli.lifecycle.membership.join_listener import JoinListener
 from weave_cli.net.host_keys import SEED_SIZE, HostKey

@@ -18,7 +18,7 @@ from weave_cli.base.password_file import (
 )
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
-from weave_cli.deploy.launch_options import LaunchOptions
+from weave_cli.deploy.config.launch_options import LaunchOptions
 
 _STANDARD_INPUT: Final = "-"
 

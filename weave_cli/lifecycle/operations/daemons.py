@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from weave_cli.deploy import flags, own_containers
-from weave_cli.deploy.config_values import DOCKER_ARGS, Values, expand_values
-from weave_cli.deploy.extra_options import parse_extra_options
-from weave_cli.deploy.host_config import HostConfig
-from weave_cli.deploy.launch_options import Component, Daemon, make_daemon
-from weave_cli.deploy.service_units import UNITS
+from weave_cli.deploy import own_containers
+from weave_cli.deploy.config import flags
+from weave_cli.deploy.config.extra_options import parse_extra_options
+from weave_cli.deploy.config.host_config import HostConfig
+from weave_cli.deploy.config.launch_options import Component, Daemon, make_daemon
+from weave_cli.deploy.config.values import DOCKER_ARGS, Values, expand_values
+from weave_cli.deploy.systemd.service_units import UNITS
 from weave_cli.lifecycle.checks.daemons import describe_daemon
 from weave_cli.lifecycle.operations.supervisors import Containers, Services
 from weave_cli.lifecycle.session import LaunchSession, Session

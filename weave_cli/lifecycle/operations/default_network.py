@@ -13,14 +13,14 @@ from weave_cli.base.escaping import quote_word
 from weave_cli.base.fixes import decide
 from weave_cli.base.names import MESH_DRIVER, MULTICAST_OPTION
 from weave_cli.base.reporter import Reporter
-from weave_cli.deploy import flags
+from weave_cli.deploy.config import flags
 from weave_cli.deploy.host_state import NetworkSpec, describe_network
 from weave_cli.deploy.observation import read_default_networks
 from weave_cli.engine import networks
-from weave_cli.engine.client import Docker
+from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.docker_network import DockerNetwork
-from weave_cli.engine.reconnection import list_disconnected
-from weave_cli.engine.recreated_networks import Outcome, restore_containers
+from weave_cli.engine.restarts.reconnection import list_disconnected
+from weave_cli.engine.restarts.recreated_networks import Outcome, restore_containers
 from weave_cli.lifecycle.operations.gateway_bridge import ensure_gateway_ipv6, ensure_gateway_settings
 from weave_cli.lifecycle.pending import find_pending_network
 from weave_cli.lifecycle.session import LaunchSession, Session

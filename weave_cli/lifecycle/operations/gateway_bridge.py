@@ -24,9 +24,9 @@ from weave_cli.base.settings import is_older
 from weave_cli.deploy.gateway_isolator import should_isolate
 from weave_cli.deploy.new_gateway import create_new_gateway
 from weave_cli.engine import lookup, networks
-from weave_cli.engine.client import Docker, read_engine_facts
-from weave_cli.engine.errors import QueryError
-from weave_cli.engine.facts import Facts
+from weave_cli.engine.connection.client import Docker, read_engine_facts
+from weave_cli.engine.connection.errors import QueryError
+from weave_cli.engine.container_values import Facts
 from weave_cli.engine.gateway_network import (
     SUBNET6,
     copy_gateway,

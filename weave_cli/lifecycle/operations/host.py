@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from weave_cli.deploy import recovery_job, resumer, services
+from weave_cli.deploy.helper import recovery_job, resume_container
 from weave_cli.deploy.host_state import HostState
 from weave_cli.deploy.image.builder import remove_outdated_images
+from weave_cli.deploy.systemd import services
 from weave_cli.lifecycle.session import LaunchSession, Session
 from weave_cli.lifecycle.transaction import Snapshot
 from weave_cli.router_api.sync import RouterClient
@@ -23,15 +24,15 @@ def start_recovery_job(session: Session, *, as_service: bool) -> None:
 
 
 def set_resumer_aside(session: Session) -> None:
-    resumer.set_aside(session.client, session.settings)
+    resume_container.set_aside(session.client, session.settings)
 
 
 def restore_resumer(session: Session) -> None:
-    resumer.put_back(session.client, session.settings)
+    resume_container.put_back(session.client, session.settings)
 
 
 def remove_resumers(session: Session) -> None:
-    resumer.remove_resumers(session.client)
+    resume_container.remove_resumers(session.client)
 
 
 def restore_units(_: Session, before: Snapshot) -> None:

@@ -7,8 +7,9 @@ from dataclasses import replace
 
 from weave_cli.base.errors import StoreError
 from weave_cli.base.names import CONFIG_DIRECTORY, DEFAULT_RANGE, WAIT_VOLUME
-from weave_cli.deploy import own_containers, recovery_job, state_files, volumes
-from weave_cli.deploy.host_config import HostConfig, write_config
+from weave_cli.deploy import own_containers, state_files, volumes
+from weave_cli.deploy.config.host_config import HostConfig, write_config
+from weave_cli.deploy.helper import recovery_job
 from weave_cli.lifecycle import record
 from weave_cli.lifecycle.session import LaunchSession, Session
 from weave_cli.lifecycle.transaction import Phase, Transaction

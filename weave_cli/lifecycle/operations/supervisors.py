@@ -19,11 +19,10 @@ from weave_cli.base.names import NETWORK_TASK, OPTIONS_LABEL, PLUGIN_STATE
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.exit_record import find_exit_record
-from weave_cli.deploy import own_containers, services
+from weave_cli.deploy import own_containers
+from weave_cli.deploy.config.launch_options import Daemon
+from weave_cli.deploy.helper.mount_probe import can_mount
 from weave_cli.deploy.host_state import STAGED_SUFFIX
-from weave_cli.deploy.launch_options import Daemon
-from weave_cli.deploy.mount_probe import can_mount
-from weave_cli.deploy.service_units import SERVICE_SENTINEL, SERVICE_STATE, SOCKET_UNIT, make_units
 from weave_cli.deploy.specs import (
     DEVICES_MOUNT,
     ContainerSpec,
@@ -32,8 +31,10 @@ from weave_cli.deploy.specs import (
     make_proxy_spec,
     make_router_spec,
 )
+from weave_cli.deploy.systemd import services
+from weave_cli.deploy.systemd.service_units import SERVICE_SENTINEL, SERVICE_STATE, SOCKET_UNIT, make_units
 from weave_cli.engine import lookup, networks
-from weave_cli.engine.client import Docker
+from weave_cli.engine.connection.client import Docker
 from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.system import systemd
 from weave_cli.host.system.avahi import list_avahi_mounts

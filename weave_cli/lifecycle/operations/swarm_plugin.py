@@ -17,9 +17,9 @@ from weave_cli.base.interrupts import uninterruptible
 from weave_cli.base.names import SWARM_DRIVER, SWARM_SOCKET, image_name
 from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.deploy import own_containers
-from weave_cli.deploy.config_values import expand_values
+from weave_cli.deploy.config.launch_options import make_daemon
+from weave_cli.deploy.config.values import expand_values
 from weave_cli.deploy.image.recipe import content_id
-from weave_cli.deploy.launch_options import make_daemon
 from weave_cli.deploy.managed_plugin import (
     create_managed,
     disable_managed,
@@ -30,7 +30,7 @@ from weave_cli.deploy.managed_plugin import (
 from weave_cli.deploy.plugin_fallback import serve_fallback_at
 from weave_cli.deploy.plugin_sockets import DIRECTORY
 from weave_cli.engine import lookup, networks
-from weave_cli.engine.client import Docker
+from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.managed_spec import ManagedPlugin, make_config
 from weave_cli.engine.networks import WeaveNetwork
 from weave_cli.lifecycle.session import LaunchSession, Session

@@ -24,14 +24,14 @@ from weave_cli.base.settings import is_older
 from weave_cli.daemon.tasks import wait_for_event
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_networks_using
-from weave_cli.engine.client import Docker, read_info
-from weave_cli.engine.failed_starts import (
+from weave_cli.engine.connection.client import Docker, read_info
+from weave_cli.engine.restarts.failed_starts import (
     FailedContainer,
     list_failed,
     list_failed_dependents,
     restart_failed,
 )
-from weave_cli.engine.start_order import list_keys, list_stages, select_dependents
+from weave_cli.engine.restarts.start_order import list_keys, list_stages, select_dependents
 from weave_cli.plugin.failed_starts.failure_times import select_wanted
 
 log = logging.getLogger(__name__)

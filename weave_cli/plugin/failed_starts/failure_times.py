@@ -23,10 +23,10 @@ from typing import Final
 from weave_cli.base.host_files import HOST_FILES
 from weave_cli.base.names import HOST_PROC_MOUNT
 from weave_cli.base.settings import is_older
-from weave_cli.engine.client import Docker
+from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.event_log import PastEvent, find_first_complete, read_event_log
-from weave_cli.engine.failed_starts import FailedContainer
-from weave_cli.engine.saved_state import STATE_FILE, find_containers_directory
+from weave_cli.engine.restarts.failed_starts import FailedContainer
+from weave_cli.engine.restarts.saved_state import STATE_FILE, find_containers_directory
 from weave_cli.plugin.shutdown import read_docker_ages
 
 _RECENT_S: Final = 5 * 60

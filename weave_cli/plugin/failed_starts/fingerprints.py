@@ -13,11 +13,11 @@ from typing import Final
 from weave_cli.base.errors import DockerError, StoreError, describe_error
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_networks_using
-from weave_cli.engine.client import Docker
-from weave_cli.engine.facts import Facts, read_networks
-from weave_cli.engine.failed_starts import take_fingerprint
+from weave_cli.engine.connection.client import Docker
+from weave_cli.engine.container_values import Facts, read_networks
 from weave_cli.engine.inspections import SHORT_WAIT_S
 from weave_cli.engine.lookup import inspect_rows, list_container_rows
+from weave_cli.engine.restarts.failed_starts import take_fingerprint
 from weave_cli.plugin.journal import Journal
 
 log = logging.getLogger(__name__)

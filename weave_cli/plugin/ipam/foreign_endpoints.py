@@ -14,9 +14,9 @@ from weave_cli.attach.addresses.table import AddressTable, Key
 from weave_cli.base.errors import DockerError, describe_error
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_networks_using
-from weave_cli.engine.client import Docker
-from weave_cli.engine.failed_starts import NO_DOCKER_RESPONSE
+from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.lookup import inspect_network
+from weave_cli.engine.restarts.failed_starts import NO_DOCKER_RESPONSE
 from weave_cli.net.addresses import format_address, is_address6
 from weave_cli.plugin.journal import Journal
 

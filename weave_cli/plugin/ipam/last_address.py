@@ -29,11 +29,11 @@ from weave_cli.base.errors import DockerError, UsageError, describe_error
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.tasks import in_thread
 from weave_cli.engine.async_client import AsyncDockerClient
-from weave_cli.engine.client import Docker
-from weave_cli.engine.facts import read_row_name
-from weave_cli.engine.failed_starts import STARTS_LATER
+from weave_cli.engine.connection.client import Docker
+from weave_cli.engine.connection.streams import start_request
+from weave_cli.engine.container_values import read_row_name
 from weave_cli.engine.lookup import list_container_rows, list_newest_rows
-from weave_cli.engine.streams import start_request
+from weave_cli.engine.restarts.failed_starts import STARTS_LATER
 from weave_cli.net.addresses import format_address
 from weave_cli.plugin.ipam.requesters import list_new, list_unconnected
 from weave_cli.plugin.journal import Journal

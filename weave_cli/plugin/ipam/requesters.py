@@ -10,8 +10,8 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
 from weave_cli.engine.attachments import list_driver_networks
-from weave_cli.engine.client import Docker
-from weave_cli.engine.facts import Facts, read_networks, uses_other_namespace
+from weave_cli.engine.connection.client import Docker
+from weave_cli.engine.container_values import Facts, read_networks, uses_other_namespace
 from weave_cli.engine.lookup import inspect_network, list_container_rows, list_newest_rows
 from weave_cli.engine.network_references import find_network_id
 from weave_cli.router_api.discovery import ONEOFF_LABEL

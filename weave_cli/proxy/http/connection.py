@@ -14,14 +14,6 @@ from http import HTTPStatus
 
 from weave_cli.base.errors import DockerError
 from weave_cli.daemon.tasks import cancel
-from weave_cli.net.http1 import (
-    MAX_HEAD_SIZE,
-    NO_BODY,
-    BodyParser,
-    MalformedMessageError,
-    RequestHead,
-    parse_request,
-)
 from weave_cli.proxy.http.exchange import (
     Exchange,
     Request,
@@ -30,6 +22,14 @@ from weave_cli.proxy.http.exchange import (
     describe_with_hint,
     error_response,
     parse_target,
+)
+from weave_cli.proxy.http.http1 import (
+    MAX_HEAD_SIZE,
+    NO_BODY,
+    BodyParser,
+    MalformedMessageError,
+    RequestHead,
+    parse_request,
 )
 from weave_cli.proxy.http.messages import Body, BodyTooLargeError, write_request, write_response
 from weave_cli.proxy.http.pipe import BufferedReader, copy_input, copy_output

@@ -13,7 +13,7 @@ from typing import Final
 from urllib.parse import parse_qs, urlsplit
 
 from weave_cli.base.errors import WeaveError
-from weave_cli.net.http1 import Headers
+from weave_cli.proxy.http.http1 import Headers
 
 #: Largest rewritable body, in bytes. Larger requests get status 413; larger responses pass unchanged.
 #: A container that publishes all ports takes 8 MB, and 25 MB in the response to `docker inspect`.

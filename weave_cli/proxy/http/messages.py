@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from http import HTTPStatus
 
-from weave_cli.net.http1 import Headers, MalformedMessageError, RequestHead, join_headers
 from weave_cli.proxy.http.exchange import MAX_BODY_SIZE, Request, Response
+from weave_cli.proxy.http.http1 import Headers, MalformedMessageError, RequestHead, join_headers
 
 
 class BodyTooLargeError(MalformedMessageError):

@@ -6,7 +6,7 @@ import asyncio
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.net.http1 import BodyParser, MalformedMessageError, find_end
+from weave_cli.proxy.http.http1 import BodyParser, MalformedMessageError, find_end
 from weave_cli.proxy.http.streams import Stream
 
 #: Let other connections run after this many chunks without a pause.

@@ -12,20 +12,20 @@ from http import HTTPStatus
 from typing import Final
 
 from weave_cli.daemon.tasks import cancel
-from weave_cli.net.http1 import (
-    MAX_HEAD_SIZE,
-    BodyParser,
-    MalformedMessageError,
-    RequestHead,
-    ResponseHead,
-    parse_response,
-)
 from weave_cli.proxy.http.exchange import (
     MAX_BODY_SIZE,
     Exchange,
     RequestRejectedError,
     Response,
     error_response,
+)
+from weave_cli.proxy.http.http1 import (
+    MAX_HEAD_SIZE,
+    BodyParser,
+    MalformedMessageError,
+    RequestHead,
+    ResponseHead,
+    parse_response,
 )
 from weave_cli.proxy.http.messages import Body, write_response
 from weave_cli.proxy.http.pipe import BufferedReader, copy, copy_input, copy_output, end_input

@@ -35,7 +35,7 @@ from weave_cli.daemon.proxy_options import RewritingOptions
 from weave_cli.daemon.tasks import cancel, in_thread, wait_for_event
 from weave_cli.deploy.own_containers import kill_container
 from weave_cli.engine.async_client import AsyncDockerClient
-from weave_cli.engine.client import Docker
+from weave_cli.engine.connection.client import Docker
 from weave_cli.host.devices.guest import is_entrypoint_released, release_entrypoint
 from weave_cli.proxy.http.exchange import describe_with_hint
 from weave_cli.proxy.registrar import ProxyRegistrar

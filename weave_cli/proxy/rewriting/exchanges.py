@@ -15,7 +15,7 @@ from weave_cli.base.names import PLUGIN_DRIVERS
 from weave_cli.base.settings import DOCKER_SOCKET
 from weave_cli.daemon.proxy_options import RewritingOptions
 from weave_cli.daemon.tasks import in_thread
-from weave_cli.engine.facts import uses_other_namespace
+from weave_cli.engine.container_values import uses_other_namespace
 from weave_cli.host.netlink.netns import is_in_our_namespace, read_interfaces
 from weave_cli.proxy.http.exchange import (
     Exchange,

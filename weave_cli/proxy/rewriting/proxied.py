@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from weave_cli.attach.hosts_file import ExtraHost, parse_extra_host
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import UsageError
-from weave_cli.engine.facts import uses_other_namespace
+from weave_cli.engine.container_values import uses_other_namespace
 from weave_cli.net.addresses import AddressSpec, check_assignable, split_address_specs
 from weave_cli.proxy.rewriting.documents import Document, find_variable, get_object, get_text, get_texts
 from weave_cli.proxy.rewriting.entrypoint import has_wrapper

@@ -14,8 +14,8 @@ from weave_cli.base.errors import DockerError, HostError, RouterError
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.tasks import in_thread
 from weave_cli.engine import lookup
-from weave_cli.engine.client import docker_api
-from weave_cli.engine.errors import QueryError
+from weave_cli.engine.connection.client import docker_api
+from weave_cli.engine.connection.errors import QueryError
 from weave_cli.host.system.host_resolver import list_search_domains
 from weave_cli.proxy.rewriting.creation import ImageFacts, Platform, Resolver, read_image
 from weave_cli.proxy.rewriting.documents import Document, get_text

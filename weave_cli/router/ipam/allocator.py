@@ -2,7 +2,7 @@
 
 No I/O. `AddressPool` holds the addresses and the ring, which says which peer owns which of them.
 `OperationQueue` has the pending requests, `RingPeers` knows other peers, and `RingSender` sends to them.
-Three more parts have a say: `lease` (leases.py) while this host is ephemeral, `merging` (merging.py) when the
+Three more parts have a say: `lease` (leases/) while this host is ephemeral, `merging` (merge/) when the
 ring of another mesh arrives, and `reserves` (reserves.py), which moves free space before it is needed.
 
 Seen from one host, each address is in one of four states:
@@ -541,7 +541,7 @@ class Allocator(Gossiper):
         if (reason := self.blocked_reason()) is not None:
             self._operations.refuse_allocations(reason)
 
-    # For leases.py
+    # For leases/
 
     def plan_grants(self, requests: Iterable[tuple[PeerName, Range]], jump: int, now: float) -> Ring | None:
         """The change to the ring that serves these space requests. Those that it cannot serve are denied."""
@@ -583,7 +583,7 @@ class Allocator(Gossiper):
     def may_grant_reserves(self, now: float) -> bool:
         return self.may_move_space() and not self.lease.is_ephemeral and now >= self._recovery_ends_at
 
-    # For merging.py
+    # For merge/
 
     def is_unused(self) -> bool:
         """Whether it is certain that no address of the range is in use here, or being given to a peer."""

@@ -27,7 +27,7 @@ class Messenger(Protocol):
 
 
 class LeaseGuard(Protocol):
-    """The allocator's view of leases.py. While a host is ephemeral, voters decide who gets its addresses."""
+    """The allocator's view of leases/. While a host is ephemeral, voters decide who gets its addresses."""
 
     listener: LeaseListener
     #: Whether this host has been ephemeral since the router started. If so, it rejoins by itself.
@@ -68,7 +68,7 @@ class LeaseListener(Protocol):
 
 
 class MergeGuard(Protocol):
-    """The allocator's view of merging.py. During a vote, addresses are neither allocated nor granted."""
+    """The allocator's view of merge/. During a vote, addresses are neither allocated nor granted."""
 
     @property
     def is_voting(self) -> bool: ...

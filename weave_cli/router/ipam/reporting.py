@@ -6,7 +6,7 @@ from weave_cli.base.escaping import escape_line
 from weave_cli.base.names import format_peer_name
 from weave_cli.net.addresses import format_address
 from weave_cli.router.ipam.allocator import Allocator
-from weave_cli.router.ipam.leases import Leases
+from weave_cli.router.ipam.leases.own_lease import Leases
 from weave_cli.router.ipam.ring import as_cidr
 from weave_cli.router_api.report.ipam import Ipam, PauseCode
 

@@ -15,15 +15,17 @@ from weave_cli.net.addresses import format_address
 from weave_cli.router.context import RouterContext, Subsystem
 from weave_cli.router.datapath.exposures import ExposureManager
 from weave_cli.router.dns.service import NameRecordService
-from weave_cli.router.ipam import founding, lease_messages, merge_messages, messages
+from weave_cli.router.ipam import founding, messages
 from weave_cli.router.ipam.address_pool import AddressPool
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.ipam.election import Election, NodeId
-from weave_cli.router.ipam.ephemeral import LeaseEffects
 from weave_cli.router.ipam.founding import Founding
 from weave_cli.router.ipam.journal import SqliteJournal
-from weave_cli.router.ipam.leases import Leases
-from weave_cli.router.ipam.merging import Merging
+from weave_cli.router.ipam.leases import messages as lease_messages
+from weave_cli.router.ipam.leases.effects import LeaseEffects
+from weave_cli.router.ipam.leases.own_lease import Leases
+from weave_cli.router.ipam.merge import messages as merge_messages
+from weave_cli.router.ipam.merge.channel import Merging
 from weave_cli.router.ipam.reporting import add_leases, report_addresses
 from weave_cli.router.ipam.reserves import Reserves
 from weave_cli.router.ipam.service import AllocatorService

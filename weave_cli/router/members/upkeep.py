@@ -19,7 +19,7 @@ from weave_cli.router.context import RouterContext
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.members.records import Profile
 from weave_cli.router.members.roster import Roster
-from weave_cli.router.mesh.candidates import MemberAddresses
+from weave_cli.router.mesh.dialling.candidates import MemberAddresses
 from weave_cli.router.peers.configured_peers import resolve_targets
 from weave_cli.router.peers.subsystem import PeersSubsystem
 

@@ -13,7 +13,7 @@ from typing import Final
 from weave_cli.base.names import PeerName
 from weave_cli.router.mesh import rejections, topology
 from weave_cli.router.mesh.channels import Channels
-from weave_cli.router.mesh.connection_maker import ConnectionMaker
+from weave_cli.router.mesh.dialling.connection_maker import ConnectionMaker
 from weave_cli.router.mesh.events import MeshEvent, PeersForgotten, RoutesChanged
 from weave_cli.router.mesh.local_peer import LocalConnection, LocalPeer
 from weave_cli.router.mesh.peers import PeerTable, UpdateResult

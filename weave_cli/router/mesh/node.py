@@ -26,10 +26,10 @@ from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.host_port import host_of
 from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name
 from weave_cli.router.mesh import topology
-from weave_cli.router.mesh.candidates import FOREIGN_ROUTER, Candidates, MemberAddresses
 from weave_cli.router.mesh.channels import GOSSIP_INTERVAL_S, Channels
-from weave_cli.router.mesh.connection_maker import ConnectionMaker
-from weave_cli.router.mesh.dial_schedule import DirectTarget, TargetStatus
+from weave_cli.router.mesh.dialling.candidates import FOREIGN_ROUTER, Candidates, MemberAddresses
+from weave_cli.router.mesh.dialling.connection_maker import ConnectionMaker
+from weave_cli.router.mesh.dialling.schedule import DirectTarget, TargetStatus
 from weave_cli.router.mesh.events import CloseConnection, DataPending, Dial, MeshEvent
 from weave_cli.router.mesh.gossip import Gossiper
 from weave_cli.router.mesh.local_peer import LocalConnection, LocalPeer

@@ -25,7 +25,7 @@ from weave_cli.daemon.tasks import in_thread, time_to_tick
 from weave_cli.host.system.own_addresses import is_own_address, lacks_family
 from weave_cli.host.system.peer_lookup import resolve_peer
 from weave_cli.net.addresses import split_target
-from weave_cli.router.mesh.dial_schedule import DirectTarget
+from weave_cli.router.mesh.dialling.schedule import DirectTarget
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.store.database import Store
 

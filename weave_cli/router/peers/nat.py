@@ -8,7 +8,7 @@ from weave_cli.base.host_port import host_of, join_host_port
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.daemon.router_options import RouterOptions
 from weave_cli.host.system.own_addresses import find_default_source, is_own_address, list_external_ipv4
-from weave_cli.router.mesh.candidates import Candidate, Candidates
+from weave_cli.router.mesh.dialling.candidates import Candidate, Candidates
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.mesh.whereabouts import MAX_ADDRESSES, NatHost, Whereabouts, is_remote_ipv4
 from weave_cli.router_api.report.mesh import NatPeer

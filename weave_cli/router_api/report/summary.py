@@ -28,7 +28,7 @@ _MAX_NAMED_HOSTS: Final = 4
 _SEE_DOCTOR: Final = "see 'weave doctor'"
 
 
-class Verdict(NamedTuple):
+class MeshHealth(NamedTuple):
     is_healthy: bool
     summary: str
     """Counts the hosts, including this one."""
@@ -42,7 +42,7 @@ class Verdict(NamedTuple):
     """What the view cannot tell, and so is not part of the verdict."""
 
 
-def reach_verdict(report: Report, pending: Sequence[str] | None) -> Verdict:
+def reach_verdict(report: Report, pending: Sequence[str] | None) -> MeshHealth:
     """Assess all hosts.
 
     pending: the problems that the view has found in Docker and the stored configuration. None if it has no
@@ -57,7 +57,7 @@ def reach_verdict(report: Report, pending: Sequence[str] | None) -> Verdict:
     is_healthy, summary = _summarize(hosts, affected)
     problems = [*list_duplicate_problems(report), *local]
     unchecked = list(_list_unchecked(report, has_access=pending is not None))
-    return Verdict(is_healthy, summary, hosts, affected, problems, unchecked)
+    return MeshHealth(is_healthy, summary, hosts, affected, problems, unchecked)
 
 
 def _summarize(hosts: Sequence[Host], affected: Set[str]) -> tuple[bool, str]:

@@ -44,7 +44,7 @@ def engine(monkeypatch: pytest.MonkeyPatch) -> FakeEngine:
         return interfaces[pid]
 
     monkeypatch.setattr(ps_actions, "read_interfaces", read_interfaces)
-    monkeypatch.setattr("weave_cli.engine.client.get_sdk", lambda *_: engine.client)
+    monkeypatch.setattr("weave_cli.engine.connection.client.get_sdk", lambda *_: engine.client)
     return engine
 
 
@@ -74,7 +74,7 @@ def test_ps_of_the_host_needs_no_docker(engine: FakeEngine, monkeypatch: pytest.
     def refuse(*_: object) -> None:
         raise DockerError("no docker")
 
-    monkeypatch.setattr("weave_cli.engine.client.get_sdk", refuse)
+    monkeypatch.setattr("weave_cli.engine.connection.client.get_sdk", refuse)
     assert [
         interface.owner for interface in list_attached_interfaces(("weave:expose",), read_settings({}))
     ] == ["weave:expose"]

@@ -17,7 +17,7 @@ from weave_cli.base.settings import read_settings
 from weave_cli.cli import root
 from weave_cli.cli.commands import docker_command
 from weave_cli.cli.commands.docker_command import DockerCommandError
-from weave_cli.engine.facts import NotRunningError
+from weave_cli.engine.container_values import NotRunningError
 from weave_cli.net.addresses import AddressSpec, parse_cidr, split_address_specs
 
 _SETTINGS = read_settings({"WEAVE_HTTP_ADDR": "127.0.0.1:9", "DOCKER_BRIDGE": "lo"})

@@ -12,8 +12,8 @@ from weave_cli.cli.framework.command import WeaveCommand, replace_file
 from weave_cli.cli.framework.location import Needs, RemoteCommand, must_run_remotely
 from weave_cli.cli.registry import COMMANDS
 from weave_cli.cli.root import run, weave
-from weave_cli.deploy.helper_container import OnOutput
-from weave_cli.deploy.helper_request import HelperRequest
+from weave_cli.deploy.helper.helper_container import OnOutput
+from weave_cli.deploy.helper.helper_request import HelperRequest
 
 LOCAL_ROOT = {"is_socket": True, "is_linux": True, "is_root": True, "may_use_docker": True}
 

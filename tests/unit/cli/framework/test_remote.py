@@ -11,7 +11,7 @@ from weave_cli.base.names import CONTENT_LABEL, image_name
 from weave_cli.base.settings import read_settings
 from weave_cli.cli import root
 from weave_cli.cli.framework import remote
-from weave_cli.deploy.helper_request import HelperRequest
+from weave_cli.deploy.helper.helper_request import HelperRequest
 from weave_cli.deploy.image import recipe
 
 Send = Callable[..., tuple[str, dict[str, str]]]
@@ -41,7 +41,7 @@ def send(served_engine: FakeEngine, monkeypatch: pytest.MonkeyPatch) -> Send:
         return run
 
     monkeypatch.setattr(recipe, "content_id", lambda: "c0ffee")
-    monkeypatch.setattr("weave_cli.engine.client._read_versions", lambda _: ("28.5.2", "1.51"))
+    monkeypatch.setattr("weave_cli.engine.connection.client._read_versions", lambda _: ("28.5.2", "1.51"))
     monkeypatch.setattr(remote, "run_in_helper", run_in)
     monkeypatch.setattr(remote, "run_in_container", run_in)
     return send
@@ -93,7 +93,7 @@ def test_image_of_the_same_version_is_used_if_none_can_be_built(
 def test_client_rebuilds_the_image_for_a_launch_after_a_library_update(
     served_engine: FakeEngine, mocker, tmp_path, capsys, line: str, is_updated: bool, builds: bool
 ) -> None:
-    mocker.patch("weave_cli.engine.client._read_versions", return_value=("28.5.2", "1.51"))
+    mocker.patch("weave_cli.engine.connection.client._read_versions", return_value=("28.5.2", "1.51"))
     mocker.patch("os.geteuid", return_value=1000)
     mocker.patch.object(remote, "run_in_helper", return_value=0)
     build = mocker.patch("weave_cli.deploy.image.builder.build_image")

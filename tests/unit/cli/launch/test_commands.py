@@ -10,9 +10,9 @@ import pytest
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli import root
 from weave_cli.cli.launch import actions as launch
-from weave_cli.deploy import flags
-from weave_cli.deploy.host_config import HostConfig, write_config
-from weave_cli.deploy.launch_options import Component, LaunchOptions, make_daemon, make_launch_options
+from weave_cli.deploy.config import flags
+from weave_cli.deploy.config.host_config import HostConfig, write_config
+from weave_cli.deploy.config.launch_options import Component, LaunchOptions, make_daemon, make_launch_options
 from weave_cli.lifecycle.membership.join import summarize
 
 Output = pytest.CaptureFixture[str]

@@ -5,7 +5,7 @@ import pytest
 
 from weave_cli.cli.launch import commands
 from weave_cli.cli.launch.help_sections import LEADING, list_flags
-from weave_cli.deploy.flags import DECLARED
+from weave_cli.deploy.config.flags import DECLARED
 
 
 @pytest.mark.parametrize("name", ["launch", "relaunch", "launch_router", "launch_plugin", "launch_proxy"])

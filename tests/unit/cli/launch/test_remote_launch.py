@@ -12,7 +12,7 @@ from weave_cli.cli import root
 def forward(served_engine: FakeEngine, mocker):
     served_engine.images = []
     served_engine.info["DefaultAddressPools"] = [{"Base": "10.32.0.0/16", "Size": 24}]
-    mocker.patch("weave_cli.engine.client._read_versions", return_value=("28.5.2", "1.51"))
+    mocker.patch("weave_cli.engine.connection.client._read_versions", return_value=("28.5.2", "1.51"))
     mocker.patch("os.geteuid", return_value=1000)
     mocker.patch("weave_cli.deploy.address_pools.list_routes", return_value=[])
     return mocker.patch("weave_cli.cli.framework.remote.forward", return_value=0)

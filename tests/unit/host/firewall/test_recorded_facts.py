@@ -28,7 +28,7 @@ from weave_cli.net.addresses import Cidr6, parse_trusted_subnets
 
 
 def list_rules(facts: FirewallFacts, table: str = FILTER, *, ipv6: bool = False) -> list[str]:
-    """Imitate `iptables -S`. tests/kernel/test_recorded_facts.py uses the real program."""
+    """Imitate `iptables -S`. tests/kernel/firewall/test_recorded_facts.py uses the real program."""
     chains = (chain for chain in wanted_chains(facts, ipv6=ipv6) if chain.table == table)
     return [f"-A {chain.name} {rule}" for chain in chains for rule in chain.rules]
 

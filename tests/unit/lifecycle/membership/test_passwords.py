@@ -13,7 +13,7 @@ from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import UsageError
 from weave_cli.base.password_file import read_password_file, split_passwords
 from weave_cli.base.settings import Settings, read_settings
-from weave_cli.deploy.launch_options import make_launch_options
+from weave_cli.deploy.config.launch_options import make_launch_options
 from weave_cli.lifecycle.membership.passwords import choose_password, read_passwords_for_remote
 
 NO_VARIABLES = read_settings({})

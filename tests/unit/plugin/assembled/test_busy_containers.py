@@ -6,8 +6,9 @@ from contextlib import asynccontextmanager
 import pytest
 
 from tests.fakes.docker_commands import RefusedError
-from weave_cli.engine import lookup, reconnection
+from weave_cli.engine import lookup
 from weave_cli.engine.async_client import AsyncDockerClient
+from weave_cli.engine.restarts import reconnection
 from weave_cli.net.addresses import format_address
 from weave_cli.router_api import container_calls, endpoints
 

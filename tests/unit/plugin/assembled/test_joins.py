@@ -11,8 +11,8 @@ from weave_cli.base.errors import HostError, StoreError
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.doctor.checks.lost_networks import check_lost_networks
 from weave_cli.daemon.tasks import in_thread
-from weave_cli.engine.client import open_docker
-from weave_cli.engine.failed_starts import STARTS_LATER
+from weave_cli.engine.connection.client import open_docker
+from weave_cli.engine.restarts.failed_starts import STARTS_LATER
 from weave_cli.plugin.journal import Journal
 
 

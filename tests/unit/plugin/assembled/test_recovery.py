@@ -8,7 +8,7 @@ import pytest
 from tests.fakes.docker_commands import RefusedError, send_request
 from tests.fakes.docker_daemon import MAX_EVENTS
 from weave_cli.base.names import LEAKS_CALL, host_link
-from weave_cli.engine.reconnection import list_stranded, reconnect, start_if_due
+from weave_cli.engine.restarts.reconnection import list_stranded, reconnect, start_if_due
 from weave_cli.router_api import endpoints
 
 
@@ -158,7 +158,7 @@ def test_a_job_that_has_run_since_its_reconnection_is_not_started_again(host, mo
     starts = []
     host.engine.on_start = starts.append
     host.engine.exits_at_once["job"] = 0
-    monkeypatch.setattr("weave_cli.engine.recreated_networks.reconnect", reconnect_and_start)
+    monkeypatch.setattr("weave_cli.engine.restarts.recreated_networks.reconnect", reconnect_and_start)
     host.docker.prune_networks()
     host.wait(5)
     assert len(starts) == 1
@@ -216,7 +216,7 @@ def test_a_start_that_fails_after_the_container_was_listed_is_repeated(host, mon
     host.launch()
     host.docker.run("web", restart="always")
     host.docker.stop("web")  # as the keeper of another network does to end a restart loop
-    monkeypatch.setattr("weave_cli.engine.recreated_networks.reconnect", fail_and_reconnect)
+    monkeypatch.setattr("weave_cli.engine.restarts.recreated_networks.reconnect", fail_and_reconnect)
     host.docker.prune_networks()
     host.wait(5)
     assert list_running(host) == ["web"]
@@ -233,7 +233,7 @@ def test_a_container_that_loses_its_restart_policy_during_its_reconnection_stays
     host.docker.stop("web")
     host.docker.remove_network("weave")
     fail_to_start(host, "web")
-    monkeypatch.setattr("weave_cli.engine.recreated_networks.reconnect", reconnect_and_update)
+    monkeypatch.setattr("weave_cli.engine.restarts.recreated_networks.reconnect", reconnect_and_update)
     host.docker.prune_networks()
     host.wait(5)
     assert list_running(host) == []
@@ -252,7 +252,7 @@ def test_a_container_that_is_locked_after_its_reconnection_delays_no_start(host,
     host.docker.stop("busy", "web")
     host.docker.remove_network("weave")
     fail_to_start(host, "web")
-    monkeypatch.setattr("weave_cli.engine.recreated_networks.reconnect", reconnect_and_lock)
+    monkeypatch.setattr("weave_cli.engine.restarts.recreated_networks.reconnect", reconnect_and_lock)
     host.docker.prune_networks()
     host.wait(5)
     running = list_running(host)
@@ -293,7 +293,7 @@ def test_a_restart_loop_that_a_command_has_reconnected_meanwhile_is_not_stopped(
     host.docker.stop("web")
     host.docker.remove_network("weave")
     fail_to_start(host, "web")
-    monkeypatch.setattr("weave_cli.engine.recreated_networks.reconnect", reconnect_twice)
+    monkeypatch.setattr("weave_cli.engine.restarts.recreated_networks.reconnect", reconnect_twice)
     host.docker.prune_networks()
     host.wait(5)
     assert list_running(host) == ["web"]

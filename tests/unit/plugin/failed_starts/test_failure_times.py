@@ -5,7 +5,7 @@ import math
 import pytest
 
 from weave_cli.engine.event_log import MAX_EVENTS, PastEvent
-from weave_cli.engine.failed_starts import FailedContainer
+from weave_cli.engine.restarts.failed_starts import FailedContainer
 from weave_cli.plugin.failed_starts.failure_times import find_failure_time, find_first_recent
 
 _UNKNOWN = -math.inf

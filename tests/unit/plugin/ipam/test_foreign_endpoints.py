@@ -9,7 +9,7 @@ from tests.fakes.docker_engine import FakeDocker, FakeEngine
 from weave_cli.attach.addresses.states import Trigger
 from weave_cli.attach.addresses.table import AddressTable, ContainerAddress
 from weave_cli.base.errors import DockerError
-from weave_cli.engine.failed_starts import failed_without_plugin
+from weave_cli.engine.restarts.failed_starts import failed_without_plugin
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.network_config import default_config
 from weave_cli.plugin.ipam.foreign_endpoints import ForeignEndpoints

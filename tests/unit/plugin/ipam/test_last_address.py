@@ -14,7 +14,7 @@ from weave_cli.attach.addresses.states import State
 from weave_cli.attach.addresses.table import AddressTable, ContainerAddress
 from weave_cli.base.errors import DockerError, UsageError
 from weave_cli.base.settings import read_settings
-from weave_cli.engine.failed_starts import failed_without_plugin
+from weave_cli.engine.restarts.failed_starts import failed_without_plugin
 from weave_cli.net.addresses import Cidr, parse_address, parse_cidr
 from weave_cli.plugin.ipam.last_address import StartGuesser
 from weave_cli.plugin.journal import Journal

@@ -48,6 +48,6 @@ def test_failed_request_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
         other_end.close()
         return connection
 
-    monkeypatch.setattr("weave_cli.engine.streams.connect", open_broken)
+    monkeypatch.setattr("weave_cli.engine.connection.streams.connect", open_broken)
     with pytest.raises(DockerError, match="Broken pipe"):
         find_locked(read_settings({}), ["one"], 0.1)

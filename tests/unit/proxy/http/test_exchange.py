@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from weave_cli.net.http1 import Headers, join_headers
 from weave_cli.proxy.http.exchange import error_response, parse_target
+from weave_cli.proxy.http.http1 import Headers, join_headers
 
 
 @pytest.mark.parametrize(

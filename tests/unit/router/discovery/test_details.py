@@ -3,7 +3,7 @@
 import pytest
 
 from weave_cli.attach.records import make_details
-from weave_cli.engine.facts import require_running
+from weave_cli.engine.container_values import require_running
 from weave_cli.router_api.discovery import format_details
 
 

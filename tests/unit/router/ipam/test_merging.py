@@ -12,8 +12,8 @@ from weave_cli.base.connection_failures import MergeObstacle, PeerRejectedError
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.names import PeerName
 from weave_cli.net.ipam_init import IpamInit
-from weave_cli.router.ipam.merge_messages import MAX_LEVEL, Kind, Message, decode_message, encode_message
-from weave_cli.router.ipam.merging import Merging
+from weave_cli.router.ipam.merge.channel import Merging
+from weave_cli.router.ipam.merge.messages import MAX_LEVEL, Kind, Message, decode_message, encode_message
 from weave_cli.router.ipam.ring import Ring
 
 LEADER, SECOND, THIRD, BYSTANDER, OTHER = (PeerName(0x7A0000000000 + number) for number in range(1, 6))

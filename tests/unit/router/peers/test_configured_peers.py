@@ -10,7 +10,7 @@ import pytest
 
 from tests.fakes.until import until
 from weave_cli.base.errors import UsageError
-from weave_cli.router.mesh.dial_schedule import DirectTarget
+from weave_cli.router.mesh.dialling.schedule import DirectTarget
 from weave_cli.router.peers.configured_peers import ConfiguredPeers
 
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from weave_cli.base.errors import UsageError
-from weave_cli.router.mesh.dial_schedule import DirectTarget
+from weave_cli.router.mesh.dialling.schedule import DirectTarget
 from weave_cli.router.peers.configured_peers import has_name, resolve_target
 
 

@@ -17,8 +17,8 @@ from weave_cli.cli.doctor.checks.devices import read_missing_filters
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, note, ok, warning
 from weave_cli.cli.framework.arguments import list_option_values
-from weave_cli.deploy import flags
-from weave_cli.engine.facts import OurContainer
+from weave_cli.deploy.config import flags
+from weave_cli.engine.container_values import OurContainer
 from weave_cli.host.devices.wanted_filters import Purpose
 from weave_cli.host.system.tcp_owner import find_tcp_program
 from weave_cli.net.addresses import is_loopback

@@ -38,11 +38,11 @@ from weave_cli.cli.doctor.findings import Finding, failure, ok, warning
 from weave_cli.deploy.proxy_beacon import find_proxy
 from weave_cli.engine import lookup
 from weave_cli.engine.attachments import has_endpoint, list_driver_networks
-from weave_cli.engine.client import Docker
-from weave_cli.engine.facts import RunningContainer, read_endpoints
+from weave_cli.engine.connection.client import Docker
+from weave_cli.engine.container_values import RunningContainer, read_endpoints
 from weave_cli.engine.lookup import inspect_network
 from weave_cli.engine.network_references import is_created_on
-from weave_cli.engine.restart_advice import advise_on_change, advise_on_restart
+from weave_cli.engine.restarts.restart_advice import advise_on_change, advise_on_restart
 from weave_cli.host.devices.guest_mtu import LargerMtu, find_larger_mtus, has_ipv6_address
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.host.netlink.netns import read_interfaces

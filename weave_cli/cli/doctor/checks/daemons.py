@@ -12,11 +12,11 @@ from weave_cli.cli.doctor.checks.reserves import check_reserves
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.daemon_commands import format_log, format_restart, format_start
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
+from weave_cli.deploy.config.launch_options import COMPONENTS, container_name
 from weave_cli.deploy.host_state import Pending
-from weave_cli.deploy.launch_options import COMPONENTS, container_name
 from weave_cli.deploy.plugin_sockets import is_plugin_listening, is_swarm_plugin_listening
 from weave_cli.deploy.proxy_beacon import find_proxy
-from weave_cli.engine.facts import OurContainer
+from weave_cli.engine.container_values import OurContainer
 from weave_cli.engine.managed_spec import ManagedPlugin
 from weave_cli.net.join_advice import RESET_COST, advise_on_joining
 from weave_cli.router_api.report.decisions import (

@@ -14,7 +14,7 @@ from weave_cli.base.names import BRIDGE, HOST_LINK_PREFIX, host_link
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, warning
 from weave_cli.engine import lookup
-from weave_cli.engine.restart_advice import advise_on_restart
+from weave_cli.engine.restarts.restart_advice import advise_on_restart
 from weave_cli.host.devices.wanted_filters import DeviceFilters, FilterInputs, Purpose, list_missing_filters
 from weave_cli.host.devices.wanted_ports import FLAG_NAMES, WantedPorts
 from weave_cli.host.netlink.links import Link, list_links

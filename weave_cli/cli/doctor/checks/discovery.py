@@ -16,7 +16,7 @@ from weave_cli.cli.doctor.checks.unlisted import check_unlisted
 from weave_cli.cli.doctor.checks.withheld_labels import check_withheld_labels
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
-from weave_cli.engine.facts import Facts, mounts_from
+from weave_cli.engine.container_values import Facts, mounts_from
 from weave_cli.engine.lookup import inspect_rows, list_container_rows
 from weave_cli.router_api import container_calls
 from weave_cli.router_api.discovery import MAX_SHARED_BYTES, DiscoveryStatus, LabelConflict

@@ -19,7 +19,7 @@ from weave_cli.cli.doctor.container_files import read_resolv_conf, select_in_hos
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.dns_probes import find_route_problem, resolves
 from weave_cli.cli.doctor.findings import Finding
-from weave_cli.engine.facts import Facts, read_networks, read_running
+from weave_cli.engine.container_values import Facts, read_networks, read_running
 from weave_cli.engine.lookup import list_network_rows, read_image_environment
 from weave_cli.host.netlink.netns import call_in_namespace, read_interfaces
 from weave_cli.router_api.container_records import parse_record

@@ -17,7 +17,7 @@ from weave_cli.cli.doctor.checks.hidden_services import find_hidden_services
 from weave_cli.cli.doctor.checks.leftover_services import check_leftover_services
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding
-from weave_cli.engine.facts import RunningContainer
+from weave_cli.engine.container_values import RunningContainer
 from weave_cli.engine.lookup import list_container_rows
 from weave_cli.host.netlink.netns import call_in_namespace
 from weave_cli.net.addresses import parse_address

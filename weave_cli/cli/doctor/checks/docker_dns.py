@@ -11,9 +11,9 @@ from weave_cli.base.fixes import Fix, advise
 from weave_cli.base.host_port import WILDCARDS
 from weave_cli.base.settings import is_older
 from weave_cli.cli.doctor.findings import Finding, failure, note, warning
-from weave_cli.engine.client import Docker
-from weave_cli.engine.facts import Facts
-from weave_cli.engine.restart_advice import advise_on_restart
+from weave_cli.engine.connection.client import Docker
+from weave_cli.engine.container_values import Facts
+from weave_cli.engine.restarts.restart_advice import advise_on_restart
 
 _MAX_LISTED: Final = 5
 _EMBEDDED_SERVER: Final = "127.0.0.11"

@@ -13,9 +13,9 @@ from weave_cli.base.names import HOST_LINK_PREFIX, host_link
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, warning
 from weave_cli.engine import lookup
-from weave_cli.engine.client import Docker
-from weave_cli.engine.facts import read_endpoints
-from weave_cli.engine.restart_advice import advise_on_restart
+from weave_cli.engine.connection.client import Docker
+from weave_cli.engine.container_values import read_endpoints
+from weave_cli.engine.restarts.restart_advice import advise_on_restart
 from weave_cli.host.devices.bridge_addresses import list_bridge_addresses, list_bridge_macs
 from weave_cli.net.addresses import format_address, is_address6, parse_any_address, parse_cidr
 from weave_cli.net.networks import list_uncoordinated_subnets

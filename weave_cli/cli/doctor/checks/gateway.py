@@ -14,9 +14,9 @@ from weave_cli.cli.doctor.daemon_commands import format_resume
 from weave_cli.cli.doctor.findings import Finding, failure, note, warning
 from weave_cli.deploy.gateway_egress import list_egress_faults
 from weave_cli.engine import lookup
-from weave_cli.engine.client import Docker
-from weave_cli.engine.errors import QueryError
-from weave_cli.engine.facts import Facts
+from weave_cli.engine.connection.client import Docker
+from weave_cli.engine.connection.errors import QueryError
+from weave_cli.engine.container_values import Facts
 from weave_cli.engine.gateway_settings import is_isolated_by_weave
 from weave_cli.host.devices.port_guard import HAIRPIN, ISOLATED, has_flag
 from weave_cli.host.firewall.docker_rules import DOCKER_RULES_LOST, has_lost_docker_rules

@@ -18,9 +18,9 @@ from weave_cli.cli.doctor.checks.subnets import advise_on_removal, check_subnets
 from weave_cli.cli.doctor.context import CheckContext, DockerRequiredError
 from weave_cli.cli.doctor.daemon_commands import format_log, format_restart
 from weave_cli.cli.doctor.findings import Finding, Verdict, failure, note, ok, warning
-from weave_cli.deploy import flags
 from weave_cli.deploy.address_pools import list_pools
-from weave_cli.engine.client import read_info
+from weave_cli.deploy.config import flags
+from weave_cli.engine.connection.client import read_info
 from weave_cli.host.devices.bridge_ports import ISOLATED_PORTS_ADVICE, NO_ISOLATED_PORTS
 from weave_cli.host.firewall import common_ports
 from weave_cli.host.firewall.kernel_modules import MissingModulesError

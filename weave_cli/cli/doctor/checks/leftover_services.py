@@ -10,9 +10,9 @@ from weave_cli.base.escaping import quote_argument
 from weave_cli.base.fixes import Fix, advise, decide, offer
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, note
-from weave_cli.engine.client import Docker
+from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.lookup import list_container_rows
-from weave_cli.engine.restart_advice import advise_on_restart
+from weave_cli.engine.restarts.restart_advice import advise_on_restart
 from weave_cli.router_api.container_records import ContainerRecord, parse_record
 from weave_cli.router_api.discovery import PROJECT_LABEL, SERVICE_LABEL
 from weave_cli.router_api.report.decisions import advise_on_lost_host

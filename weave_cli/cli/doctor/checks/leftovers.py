@@ -12,8 +12,8 @@ from weave_cli.base.names import BRIDGE, HOST_LINK_PREFIX, TEST_LABEL
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.daemon_commands import format_resume
 from weave_cli.cli.doctor.findings import Finding, failure, ok, warning
-from weave_cli.engine.client import Docker
-from weave_cli.engine.facts import read_row_name
+from weave_cli.engine.connection.client import Docker
+from weave_cli.engine.container_values import read_row_name
 from weave_cli.engine.lookup import list_container_rows
 from weave_cli.host.netlink.links import Link, list_links
 from weave_cli.net.networks import AUTOMATIC

@@ -17,8 +17,8 @@ from weave_cli.base.fixes import decide
 from weave_cli.base.names import PLUGIN_DRIVERS
 from weave_cli.base.settings import is_older
 from weave_cli.cli.doctor.findings import Finding, note
-from weave_cli.engine.client import Docker, read_engine_facts
-from weave_cli.engine.facts import Facts, read_row_name
+from weave_cli.engine.connection.client import Docker, read_engine_facts
+from weave_cli.engine.container_values import Facts, read_row_name
 from weave_cli.engine.lookup import inspect_rows, list_container_rows, list_network_rows
 from weave_cli.engine.network_references import find_network_id, read_by_name, read_mode
 from weave_cli.router_api.discovery import SERVICE_LABEL

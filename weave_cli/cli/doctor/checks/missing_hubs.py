@@ -17,7 +17,7 @@ from weave_cli.base.names import DISCOVERY_DIRECTORY
 from weave_cli.cli.doctor.checks.docker_dns import format_names
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, merge_by_cause, note, warning
-from weave_cli.engine.facts import Facts, NetworkEndpoint, RunningContainer, mounts_from
+from weave_cli.engine.container_values import Facts, NetworkEndpoint, RunningContainer, mounts_from
 from weave_cli.engine.lookup import list_container_rows, list_network_rows
 from weave_cli.net.roles import HUB_OPTION, Role
 from weave_cli.router_api.network_calls import list_host_copies

@@ -9,11 +9,11 @@ from typing import Final
 from weave_cli.base.names import GLOBAL_DRIVER
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, note
-from weave_cli.deploy import flags
-from weave_cli.engine.facts import RunningContainer
+from weave_cli.deploy.config import flags
+from weave_cli.engine.container_values import RunningContainer
 from weave_cli.engine.lan_networks import map_multicast_lan_members
 from weave_cli.engine.lookup import list_network_rows
-from weave_cli.engine.restart_advice import advise_on_restart
+from weave_cli.engine.restarts.restart_advice import advise_on_restart
 from weave_cli.host.netlink.routes import read_multicast_prefixes, uses_reserved_addresses
 from weave_cli.net.network_config import parse_config
 

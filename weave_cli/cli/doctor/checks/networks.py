@@ -8,7 +8,7 @@ from typing import Final
 from weave_cli.attach.address_fixes import advise_on_update
 from weave_cli.base.fixes import Fix, advise
 from weave_cli.cli.doctor.findings import Finding, failure, note, warning
-from weave_cli.engine.client import Docker
+from weave_cli.engine.connection.client import Docker
 from weave_cli.router_api.network_copies import CopyState
 from weave_cli.router_api.report.address_conflicts import advise_on_overlap, describe_overlap
 from weave_cli.router_api.report.networks import (

@@ -20,11 +20,11 @@ from weave_cli.deploy.plugin_sockets import DIRECTORY, find_socket_state
 from weave_cli.deploy.specs import find_option
 from weave_cli.engine import lookup, networks
 from weave_cli.engine.attachments import list_networks_using
-from weave_cli.engine.client import Docker, read_engine_facts
-from weave_cli.engine.facts import Facts, OurContainer, read_networks, read_row_name
-from weave_cli.engine.failed_starts import list_failed, list_failed_dependents
-from weave_cli.engine.reconnection import list_disconnected, list_missed_networks
-from weave_cli.engine.start_order import list_keys, list_stages, select_dependents
+from weave_cli.engine.connection.client import Docker, read_engine_facts
+from weave_cli.engine.container_values import Facts, OurContainer, read_networks, read_row_name
+from weave_cli.engine.restarts.failed_starts import list_failed, list_failed_dependents
+from weave_cli.engine.restarts.reconnection import list_disconnected, list_missed_networks
+from weave_cli.engine.restarts.start_order import list_keys, list_stages, select_dependents
 from weave_cli.router_api.report.plugin_problems import describe_waiting
 
 _OUR_SOCKETS: Final = (f"{MESH_DRIVER}.sock", f"{GLOBAL_DRIVER}.sock")

@@ -8,8 +8,8 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 
 from weave_cli.base.fixes import advise
 from weave_cli.cli.doctor.findings import Finding, note
-from weave_cli.engine.client import Docker
-from weave_cli.engine.facts import RunningContainer
+from weave_cli.engine.connection.client import Docker
+from weave_cli.engine.container_values import RunningContainer
 from weave_cli.engine.lookup import list_container_rows
 from weave_cli.host.netlink.netns import call_in_namespace, read_guest_addresses
 from weave_cli.host.system.listeners import list_listeners

@@ -19,7 +19,7 @@ from weave_cli.cli.doctor.container_files import read_resolv_conf
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.dns_probes import resolves
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
-from weave_cli.deploy import flags
+from weave_cli.deploy.config import flags
 from weave_cli.engine.lookup import inspect_rows, list_container_rows
 from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.system.host_resolver import list_name_servers, list_resolver_options, list_search_domains

@@ -14,9 +14,9 @@ from weave_cli.attach.records import map_shared_network_ids
 from weave_cli.base.fixes import advise
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, note, warning
-from weave_cli.engine.facts import Facts, has_restart_policy, read_networks
-from weave_cli.engine.failed_starts import failed_without_plugin
+from weave_cli.engine.container_values import Facts, has_restart_policy, read_networks
 from weave_cli.engine.lookup import inspect_rows, list_container_rows
+from weave_cli.engine.restarts.failed_starts import failed_without_plugin
 from weave_cli.router_api.container_records import parse_record
 from weave_cli.router_api.discovery import ONEOFF_LABEL, PROJECT_LABEL, SERVICE_LABEL
 from weave_cli.router_api.report.reports import Report

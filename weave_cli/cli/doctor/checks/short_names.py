@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import Final
 
 from weave_cli.cli.doctor.checks.docker_dns import list_values
-from weave_cli.engine.facts import Facts
+from weave_cli.engine.container_values import Facts
 from weave_cli.router_api.container_records import ContainerRecord, list_scoped_names
 from weave_cli.router_api.report.dns import DnsService
 

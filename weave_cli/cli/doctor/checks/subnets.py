@@ -16,7 +16,7 @@ from weave_cli.base.names import DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE, find_netw
 from weave_cli.cli.doctor.findings import Finding, merge_by_cause, note, warning
 from weave_cli.cli.doctor.peer_facts import PeerFacts
 from weave_cli.deploy.address_pools import list_next_subnets
-from weave_cli.engine.client import Docker, read_info
+from weave_cli.engine.connection.client import Docker, read_info
 from weave_cli.engine.gateway_network import inspect_gateway, is_replaceable
 from weave_cli.engine.gateway_settings import NAME_OPTION
 from weave_cli.engine.lookup import list_network_rows

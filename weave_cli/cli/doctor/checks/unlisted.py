@@ -11,8 +11,8 @@ from weave_cli.attach.records import find_attached_link, map_shared_network_ids,
 from weave_cli.base.fixes import advise
 from weave_cli.base.names import MESH_NETWORK
 from weave_cli.cli.doctor.findings import Finding, note
-from weave_cli.engine.client import Docker
-from weave_cli.engine.facts import RunningContainer
+from weave_cli.engine.connection.client import Docker
+from weave_cli.engine.container_values import RunningContainer
 from weave_cli.engine.lookup import inspect_rows, list_container_rows
 
 

@@ -23,7 +23,7 @@ from weave_cli.base.settings import Settings
 from weave_cli.deploy.own_containers import remove_container
 from weave_cli.deploy.plugin_sockets import is_plugin_listening
 from weave_cli.engine import lookup
-from weave_cli.engine.client import Docker, docker_errors
+from weave_cli.engine.connection.client import Docker, docker_errors
 from weave_cli.engine.docker_network import DockerNetwork, decode_network
 from weave_cli.host.netlink.netns import read_guest_addresses
 from weave_cli.host.network import list_isolated_networks

@@ -40,11 +40,11 @@ from weave_cli.cli.doctor.connectivity.results import (
     find_notice,
     judge_by_heartbeats,
 )
+from weave_cli.deploy.config.stored_limit import refuse_if_limited
 from weave_cli.deploy.image.builder import build_image
 from weave_cli.deploy.status import read_report
-from weave_cli.deploy.stored_limit import refuse_if_limited
 from weave_cli.engine import lookup
-from weave_cli.engine.client import Docker
+from weave_cli.engine.connection.client import Docker
 from weave_cli.net.addresses import format_address, is_ipv6, parse_any_cidr
 from weave_cli.net.networks import derive_isolated_network
 from weave_cli.net.only_networks import Use

@@ -297,23 +297,23 @@ class FrameForwarder:
                     self._report_special(link, frame, received)
                 if plan is None:
                     continue
-            verdict = plan.verdict
-            if verdict.injects:
-                if plan.is_unfinished and is_alone and not verdict.is_flooded and not port.mark:
+            decision = plan.decision
+            if decision.injects:
+                if plan.is_unfinished and is_alone and not decision.is_flooded and not port.mark:
                     self._bulk = frames[:_BULK_LEN]
                     self._bulk_link = link
                 if len(frame) <= port.bridge_mtu + ETHERNET_HEADER_LEN:
                     port.inject(frame, now, is_verified, is_unfinished=plan.is_unfinished)
                 else:
                     port.inject_too_large(frame, peers, plan, now)
-            if plan.is_unfinished and verdict.is_flooded and port.switch.relays:
+            if plan.is_unfinished and decision.is_flooded and port.switch.relays:
                 frame = complete_checksum(frame)
             if plan.sends:
-                port.send(plan.sends, (frame,), now, is_flooded=verdict.is_flooded)
-            elif verdict.awaits is not None:
-                port.held.append(HeldBroadcast(verdict.awaits, link.name, frame, now))
-            elif verdict.drop_reason:
-                port.count_drop(verdict, now)
+                port.send(plan.sends, (frame,), now, is_flooded=decision.is_flooded)
+            elif decision.awaits is not None:
+                port.held.append(HeldBroadcast(decision.awaits, link.name, frame, now))
+            elif decision.drop_reason:
+                port.count_drop(decision, now)
         if at != end:
             raise RemoteProtocolError(f"{end - at} bytes of trailing garbage")
 

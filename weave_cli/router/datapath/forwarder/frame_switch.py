@@ -38,7 +38,7 @@ class Copy:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Verdict:
+class FrameDecision:
     """What to do with a frame. If it is dropped, `drop_reason` has the reason.
 
     `is_flooded`: the copies are of a broadcast, so an oversized one gets no ICMP reply.
@@ -55,7 +55,7 @@ class Verdict:
 
 
 class FrameSwitch:
-    """The switch of one network. Callers may cache a verdict until the state of the switch changes."""
+    """The switch of one network. Callers may cache a decision until the state of the switch changes."""
 
     def __init__(self, us: PeerName, network: Network) -> None:
         self.relays = network.relays
@@ -94,76 +94,78 @@ class FrameSwitch:
         """Whether a route leads to that peer."""
         return peer == self._us or peer in self._unicast
 
-    def captured(self, destination: bytes, source: bytes, now: float) -> Verdict:
-        """The verdict for a frame from our bridge."""
+    def captured(self, destination: bytes, source: bytes, now: float) -> FrameDecision:
+        """The decision for a frame from our bridge."""
         if not self.macs.see_captured(source, now):
-            return Verdict(drop_reason="echo of a frame from another peer")
+            return FrameDecision(drop_reason="echo of a frame from another peer")
         if destination[:5] == _LINK_LOCAL and destination[5] < 16:
-            return Verdict(drop_reason="link-local destination")
+            return FrameDecision(drop_reason="link-local destination")
         peer = self.macs.find(destination)
         if peer is None:
             return self._flood()
         if peer == self._us:
-            return Verdict(drop_reason="local destination")
+            return FrameDecision(drop_reason="local destination")
         vxlan_mode = self._vxlan_mode.get(peer)
         if vxlan_mode is VxlanMode.EVERYTHING or (vxlan_mode and not self.relays):
-            return Verdict(drop_reason="carried by vxlan")
+            return FrameDecision(drop_reason="carried by vxlan")
         if vxlan_mode is VxlanMode.UNICAST:
-            return Verdict(copies=(Copy(peer, self._us, peer),), by_vxlan=True)
+            return FrameDecision(copies=(Copy(peer, self._us, peer),), by_vxlan=True)
         return self._unicast_to(peer, self._us, None)
 
     def received(
         self, came_from: PeerName, source: PeerName, destination: PeerName, macs: bytes, now: float
-    ) -> Verdict:
-        """The verdict for a frame from the neighbour `came_from`; `macs` is its first 12 bytes."""
+    ) -> FrameDecision:
+        """The decision for a frame from the neighbour `came_from`; `macs` is its first 12 bytes."""
         if source == self._us:
-            return Verdict(drop_reason="our own frame came back")
+            return FrameDecision(drop_reason="our own frame came back")
         if self.relays and source not in self._unicast:
-            return Verdict(drop_reason="from an unknown peer")
+            return FrameDecision(drop_reason="from an unknown peer")
         if not self.relays and source not in self._members:  # containers behind Go routers can mark frames
-            return Verdict(drop_reason="from a peer that is not in the isolated network")
+            return FrameDecision(drop_reason="from a peer that is not in the isolated network")
         if destination != self._us:
             return self._unicast_to(destination, source, came_from)
         self.macs.see_received(macs[6:12], source, now, is_broadcast=bool(macs[0] & 1))
         if self.macs.find(macs[:6]) == self._us:
-            return Verdict(injects=True)
+            return FrameDecision(injects=True)
         hops = self._broadcast.get(source) if self.relays else ()
         if hops is None:
             self._request_hops(source)
-            return Verdict(injects=True, is_flooded=True, awaits=source)
-        return Verdict(injects=True, copies=self._relay_copies(source, came_from, hops), is_flooded=True)
+            return FrameDecision(injects=True, is_flooded=True, awaits=source)
+        return FrameDecision(
+            injects=True, copies=self._relay_copies(source, came_from, hops), is_flooded=True
+        )
 
-    def relayed(self, source: PeerName, came_from: PeerName) -> Verdict:
-        """The verdict for relaying a broadcast from `source` that was already delivered locally."""
+    def relayed(self, source: PeerName, came_from: PeerName) -> FrameDecision:
+        """The decision for relaying a broadcast from `source` that was already delivered locally."""
         hops = self._broadcast.get(source)
         if hops is None and source in self._unicast:
             self._request_hops(source)
-            return Verdict(is_flooded=True, awaits=source)
-        return Verdict(copies=self._relay_copies(source, came_from, hops or ()), is_flooded=True)
+            return FrameDecision(is_flooded=True, awaits=source)
+        return FrameDecision(copies=self._relay_copies(source, came_from, hops or ()), is_flooded=True)
 
     def next_event(self) -> ToRouter | None:
         if self._requests:
             return self._requests.pop()
         return self.macs.next_event()
 
-    def _flood(self) -> Verdict:
+    def _flood(self) -> FrameDecision:
         """Flood a local frame to the peers that the kernel does not flood it to."""
         us = self._us
         modes = self._vxlan_mode
         if self.relays:
             hops = (hop for hop in self._broadcast[us] if modes.get(hop) is not VxlanMode.EVERYTHING)
-            return Verdict(copies=tuple(Copy(hop, us, hop) for hop in hops), is_flooded=True)
+            return FrameDecision(copies=tuple(Copy(hop, us, hop) for hop in hops), is_flooded=True)
         peers = sorted(peer for peer in self._members if not modes.get(peer))
         copies = tuple(Copy(self._unicast[peer], us, peer) for peer in peers if peer in self._unicast)
-        return Verdict(copies=copies, is_flooded=len(peers) > 1)
+        return FrameDecision(copies=copies, is_flooded=len(peers) > 1)
 
-    def _unicast_to(self, peer: PeerName, source: PeerName, came_from: PeerName | None) -> Verdict:
+    def _unicast_to(self, peer: PeerName, source: PeerName, came_from: PeerName | None) -> FrameDecision:
         hop = self._unicast.get(peer)
         if hop is None:
-            return Verdict(drop_reason="for an unknown peer")
+            return FrameDecision(drop_reason="for an unknown peer")
         if hop in (came_from, source):
-            return Verdict(drop_reason="routing loop")
-        return Verdict(copies=(Copy(hop, source, peer),))
+            return FrameDecision(drop_reason="routing loop")
+        return FrameDecision(copies=(Copy(hop, source, peer),))
 
     def _relay_copies(
         self, source: PeerName, came_from: PeerName, hops: tuple[PeerName, ...]

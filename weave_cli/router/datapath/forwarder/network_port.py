@@ -1,7 +1,7 @@
 """One network in the sleeve process: its TAP device, its frame switch, and the frames that pass them.
 
 Frames of an isolated network carry its mark (overlay/vni_header.py), so they cannot reach another network's
-device. Verdicts of the switch are cached for a second as plans, so most frames cost one dictionary lookup.
+device. Decisions of the switch are cached for a second as plans, so most frames cost one dictionary lookup.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from weave_cli.base.names import PeerName, pack_peer_name, unpack_peer_name
 from weave_cli.net.networks import Network
 from weave_cli.router.datapath.forwarder.checksum_offload import complete_checksum
 from weave_cli.router.datapath.forwarder.fragmentation import fit_frame
-from weave_cli.router.datapath.forwarder.frame_switch import FrameSwitch, Verdict
+from weave_cli.router.datapath.forwarder.frame_switch import FrameDecision, FrameSwitch
 from weave_cli.router.datapath.forwarder.neighbour_link import NeighbourLink
 from weave_cli.router.datapath.forwarder.neighbours import Neighbours
 from weave_cli.router.datapath.forwarder.sleeve_packets import ETHERNET_HEADER_LEN, UNFINISHED
@@ -43,14 +43,14 @@ SUMMARY_CHECK_S: Final = 1.0
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """A verdict resolved to links.
+    """A decision resolved to links.
 
     `sends`: each link with the packed source and destination peer.
     `to_neighbour`: the only link, if its neighbour is the destination peer.
     `is_unfinished`: received frames lack their checksum.
     """
 
-    verdict: Verdict
+    decision: FrameDecision
     sends: tuple[tuple[NeighbourLink, bytes], ...] = ()
     to_neighbour: NeighbourLink | None = None
     is_unfinished: bool = False
@@ -160,31 +160,31 @@ class NetworkPort:
                 self._drops.count("a frame with a forged isolated network mark", now)
                 continue
             plan = self._captured_plans.get(frame[:12]) or self._plan_captured(frame, now)
-            if not plan.sends and not plan.verdict.is_flooded:
-                self.count_drop(plan.verdict, now)
+            if not plan.sends and not plan.decision.is_flooded:
+                self.count_drop(plan.decision, now)
                 continue
             if is_unfinished:
                 link = plan.to_neighbour
-                if link and link.takes_unfinished(len(frame) + mark_len) and not plan.verdict.by_vxlan:
+                if link and link.takes_unfinished(len(frame) + mark_len) and not plan.decision.by_vxlan:
                     if not mark_len and link.add_segments(link.unfinished_peers, frames):
                         self._neighbours.busy.add(link)
                     else:
                         self.send(((link, link.unfinished_peers),), frames, now)
                     continue
                 frames = [complete_checksum(segment) for segment in frames]
-            if plan.verdict.by_vxlan:
+            if plan.decision.by_vxlan:
                 for link, _ in plan.sends:
                     link.add_for_vxlan(frames)
                     self._neighbours.busy.add(link)
                 continue
-            self.send(plan.sends, frames, now, is_flooded=plan.verdict.is_flooded)
+            self.send(plan.sends, frames, now, is_flooded=plan.decision.is_flooded)
             if frame[0] & 1 and self.switch.relays:
                 reached = self._neighbours.reachable
                 self.held.append(HeldBroadcast(self._us, self._us, frames[0], now, reached))
 
     def _plan_captured(self, frame: bytes, now: float) -> Plan:
         if len(frame) < ETHERNET_HEADER_LEN:
-            return Plan(Verdict(drop_reason="a frame without a header"))
+            return Plan(FrameDecision(drop_reason="a frame without a header"))
         plan = self._make_plan(self.switch.captured(frame[:6], frame[6:12], now))
         return self._cache_plan(self._captured_plans, frame[:12], plan, now)
 
@@ -203,26 +203,26 @@ class NetworkPort:
             self.held.append(HeldBroadcast(source, link.name, frame, now, is_delivered=False))
             return None
         former_peer = self.switch.macs.find(frame[6:12])
-        verdict = self.switch.received(link.name, source, destination, frame[:12], now)
+        decision = self.switch.received(link.name, source, destination, frame[:12], now)
         if self.switch.macs.find(frame[6:12]) != former_peer:
             self._captured_plans.clear()
-        plan = self._make_plan(verdict, is_unfinished=is_unfinished)
-        if verdict.awaits is not None or frame[:12] == bytes(12):
+        plan = self._make_plan(decision, is_unfinished=is_unfinished)
+        if decision.awaits is not None or frame[:12] == bytes(12):
             # Not cached: special frames have the same addresses, and replies change the decision.
             return plan
         return self._cache_plan(self.received_plans, link.packed_name + peers + frame[:12], plan, now)
 
-    def _make_plan(self, verdict: Verdict, *, is_unfinished: bool = False) -> Plan:
-        """The plan for a verdict; copies to neighbours without a known address are omitted."""
+    def _make_plan(self, decision: FrameDecision, *, is_unfinished: bool = False) -> Plan:
+        """The plan for a decision; copies to neighbours without a known address are omitted."""
         sends = tuple(
             (link, pack_peer_name(copy.source) + pack_peer_name(copy.destination))
-            for copy in verdict.copies
+            for copy in decision.copies
             if (link := self._neighbours.link_to(copy.next_hop)) is not None
         )
         to_neighbour = None
-        if len(sends) == 1 and not verdict.is_flooded and sends[0][1] == sends[0][0].special_peers:
+        if len(sends) == 1 and not decision.is_flooded and sends[0][1] == sends[0][0].special_peers:
             to_neighbour = sends[0][0]
-        return Plan(verdict, sends, to_neighbour, is_unfinished)
+        return Plan(decision, sends, to_neighbour, is_unfinished)
 
     def _cache_plan(self, plans: dict[bytes, Plan], key: bytes, plan: Plan, now: float) -> Plan:
         if len(plans) >= _MAX_PLANS:
@@ -252,10 +252,10 @@ class NetworkPort:
                 if fitted.drop_reason:
                     self._drops.count(f"a frame {fitted.drop_reason}", now)
 
-    def _forward(self, verdict: Verdict, frame: bytes, now: float) -> None:
+    def _forward(self, decision: FrameDecision, frame: bytes, now: float) -> None:
         """Send a frame without caching a plan."""
-        sends = self._make_plan(verdict).sends
-        self.send(sends, (frame,), now, is_flooded=verdict.is_flooded)
+        sends = self._make_plan(decision).sends
+        self.send(sends, (frame,), now, is_flooded=decision.is_flooded)
 
     def _send_icmp_reply(self, peers: bytes, reply: bytes, now: float) -> None:
         """Deliver an ICMP reply as if it came from the frame's destination peer."""
@@ -266,8 +266,8 @@ class NetworkPort:
         elif source == self._us:
             self._forward(self.switch.captured(reply[:6], reply[6:12], now), reply, now)
         else:
-            verdict = self.switch.received(source, source, destination, reply[:12], now)
-            self._forward(verdict, reply, now)
+            decision = self.switch.received(source, source, destination, reply[:12], now)
+            self._forward(decision, reply, now)
 
     def release_held(self, now: float) -> None:
         """Retry the held broadcasts after the routes have changed."""
@@ -280,10 +280,10 @@ class NetworkPort:
                 self._relay(held, self.switch.relayed(held.source, held.came_from), now)
             elif self.switch.is_known(held.source):
                 macs = held.frame[:12]
-                verdict = self.switch.received(held.came_from, held.source, self._us, macs, now)
-                if verdict.injects:
+                decision = self.switch.received(held.came_from, held.source, self._us, macs, now)
+                if decision.injects:
                     self.inject(held.frame, now)
-                self._relay(replace(held, is_delivered=True), verdict, now)
+                self._relay(replace(held, is_delivered=True), decision, now)
             else:
                 self.held.append(held)
 
@@ -291,16 +291,16 @@ class NetworkPort:
         """Send a local broadcast to the neighbours that it could not reach before."""
         reachable = self._neighbours.reachable
         if not reachable <= held.reached:
-            verdict = self.switch.captured(held.frame[:6], held.frame[6:12], now)
-            copies = tuple(copy for copy in verdict.copies if copy.next_hop not in held.reached)
-            self._forward(replace(verdict, copies=copies), held.frame, now)
+            decision = self.switch.captured(held.frame[:6], held.frame[6:12], now)
+            copies = tuple(copy for copy in decision.copies if copy.next_hop not in held.reached)
+            self._forward(replace(decision, copies=copies), held.frame, now)
         self.held.append(replace(held, reached=held.reached | reachable))
 
-    def _relay(self, held: HeldBroadcast, verdict: Verdict, now: float) -> None:
-        if verdict.awaits is not None:
+    def _relay(self, held: HeldBroadcast, decision: FrameDecision, now: float) -> None:
+        if decision.awaits is not None:
             self.held.append(held)
         else:
-            self._forward(verdict, held.frame, now)
+            self._forward(decision, held.frame, now)
 
     def inject(
         self, frame: bytes, now: float, is_verified: bool = False, *, is_unfinished: bool = False
@@ -321,7 +321,7 @@ class NetworkPort:
         """
         if plan.is_unfinished:
             frame = complete_checksum(frame)
-        is_flooded = plan.verdict.is_flooded
+        is_flooded = plan.decision.is_flooded
         fitted = fit_frame(frame, mtu=self.bridge_mtu, fragments_pass=False, is_flooded=is_flooded)
         if fitted.icmp_reply is not None:
             # The sender remembers the reported MTU for ten minutes, so it must not be an outdated one.
@@ -334,6 +334,6 @@ class NetworkPort:
         elif fitted.drop_reason:  # no ICMP reply is allowed, and a guest with a larger MTU may accept it
             self.inject(frame, now)
 
-    def count_drop(self, verdict: Verdict, now: float) -> None:
-        if verdict.drop_reason and verdict.drop_reason not in _EXPECTED_DROPS:
-            self._drops.count(f"a frame: {verdict.drop_reason}", now)
+    def count_drop(self, decision: FrameDecision, now: float) -> None:
+        if decision.drop_reason and decision.drop_reason not in _EXPECTED_DROPS:
+            self._drops.count(f"a frame: {decision.drop_reason}", now)

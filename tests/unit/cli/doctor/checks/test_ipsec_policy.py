@@ -1,4 +1,4 @@
-"""Doctor names a missing IPsec policy. tests/kernel/test_passwords.py reads the real one."""
+"""Doctor names a missing IPsec policy. tests/kernel/peers/test_passwords.py reads the real one."""
 
 import errno
 import os

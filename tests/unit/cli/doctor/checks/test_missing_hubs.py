@@ -4,7 +4,7 @@ import pytest
 
 from tests.advice import decided
 from weave_cli.cli.doctor.checks.missing_hubs import find_missing_hub
-from weave_cli.engine.facts import NetworkEndpoint
+from weave_cli.engine.container_values import NetworkEndpoint
 
 _ENDPOINT = NetworkEndpoint("e", "n", "10.48.0.2", ("proxy",), is_fixed=True, network_name="edge")
 _READER = {"Mounts": [{"Source": "/var/lib/weave-discovery/edge"}]}

@@ -11,7 +11,7 @@ from weave_cli.cli.doctor.checks import plugin
 from weave_cli.cli.doctor.checks.plugin import check_plugin
 from weave_cli.daemon.plugin_options import CONTAINERS_MOUNT
 from weave_cli.engine import lookup, networks
-from weave_cli.engine.reconnection import DisconnectedContainer
+from weave_cli.engine.restarts.reconnection import DisconnectedContainer
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from weave_cli.cli.doctor.checks.unlisted import find_unlisted
-from weave_cli.engine.facts import NetworkEndpoint, RunningContainer
+from weave_cli.engine.container_values import NetworkEndpoint, RunningContainer
 
 _SERVED = {"proxy": ["traefik."], "weave": ["Prometheus"]}
 _SITE = {"traefik.http.routers.a.rule": "Host(`a`)"}

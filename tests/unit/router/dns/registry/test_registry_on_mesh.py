@@ -9,7 +9,7 @@ from weave_cli.base.names import PeerName
 from weave_cli.router.dns.registry.entries import NameEntry
 from weave_cli.router.dns.registry.gossip import decode_message, encode_message
 from weave_cli.router.dns.registry.registry import CHANNEL, NameRegistry
-from weave_cli.router.mesh.dial_schedule import DirectTarget
+from weave_cli.router.mesh.dialling.schedule import DirectTarget
 from weave_cli.router.mesh.events import CloseConnection, MeshEvent
 from weave_cli.router.wire.messages import Gossip, Tag, decode_gossip, encode_gossip
 

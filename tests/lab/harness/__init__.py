@@ -1,0 +1,1 @@
+"""Docker hosts in namespaces, and the switch between them. Start with hosts.py."""

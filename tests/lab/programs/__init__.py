@@ -1,0 +1,1 @@
+"""Programs that scenarios run inside a lab host."""

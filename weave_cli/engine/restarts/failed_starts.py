@@ -1,0 +1,198 @@
+"""Finds and starts containers whose start failed because weave was not ready.
+
+At boot Docker starts containers only once, in any order, and so may a backup script. If the plugin is not up
+yet, they fail and stay down. Docker keeps the error message until the next successful start, which
+distinguishes them from containers that a user stopped.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import suppress
+from typing import Final, NamedTuple
+from urllib.parse import quote
+
+from docker.errors import NotFound
+
+from weave_cli.base.names import (
+    ABSENCE_FILE,
+    ALL_DRIVERS,
+    GLOBAL_DRIVER,
+    MESH_DRIVER,
+    PLUGIN_SOCKET_DIRECTORY,
+    SWARM_SOCKET,
+)
+from weave_cli.engine.connection.client import Docker, docker_errors
+from weave_cli.engine.container_values import Facts, has_restart_policy, read_endpoints, read_networks
+from weave_cli.engine.lookup import inspect_container, inspect_rows, list_container_rows
+from weave_cli.engine.restarts.dependencies import Dependencies, read_dependencies
+from weave_cli.engine.restarts.plugin_handshake import ACTIVATE, IS_STOPPING
+
+_DRIVERS: Final = "|".join(ALL_DRIVERS)
+#: A managed plugin's socket is in a directory named after its ID.
+_SOCKETS: Final = rf"(({MESH_DRIVER}|{GLOBAL_DRIVER})\.sock|[0-9a-f]{{64}}/{re.escape(SWARM_SOCKET)})"
+_CALL: Final = r"\b(NetworkDriver|IpamDriver)\.\w+: "
+_NO_ADDRESS: Final = r"(no address\b[^:]*: )?"
+#: The plugin's response to a container that it cannot connect while Docker starts.
+STARTS_LATER: Final = "the weave plugin starts this container when Docker is up"
+#: The plugin's response to a call that Docker began with its previous process.
+WAS_RESTARTED: Final = "the weave plugin was restarted during this call"
+#: The plugin's response, followed by a network's name, until it has replaced an unsafe copy of that network.
+OUTDATED_NETWORK: Final = "this host has an outdated definition of network"
+#: The plugin's response, followed by an address, if it cannot rule out a duplicate.
+NO_DOCKER_RESPONSE: Final = "Docker did not report in time whether another container has address"
+#: Start errors caused by a missing plugin or router. Docker stores only the text, so there is no code to
+#: match. Each pattern names a weave driver or message, because the container may also use other plugins.
+_WEAVE_DOWN: Final = re.compile(
+    "|".join(
+        (
+            rf"{re.escape(ABSENCE_FILE)}(?![\w-])",
+            rf"(?<!volume plugin {MESH_DRIVER}: )(?<!volume plugin {GLOBAL_DRIVER}: )"
+            rf'plugin "({_DRIVERS})" not found',
+            rf"dial unix {PLUGIN_SOCKET_DIRECTORY}/{_SOCKETS}: connect: ",
+            rf'Post "?http://{quote(PLUGIN_SOCKET_DIRECTORY, safe="")}%2F{_SOCKETS.replace("/", "%2F")}/',
+            rf"{_CALL}the weave plugin (timed out after|was not done with it within) ",
+            rf"{_CALL}{_NO_ADDRESS}the weave router is not running",
+            # Written by 0.1.0 and 0.2.0: Docker keeps the message across an upgrade.
+            rf"{_CALL}{_NO_ADDRESS}weave container is not present\. Have you launched it\?",
+            rf"{_CALL}{_NO_ADDRESS}the router did not answer (GET|POST|PUT|DELETE) /",
+            rf"{_CALL}the router cancelled the address request",
+            rf"{_CALL}\S+ bridge not present\. Did you launch weave\?",
+            rf"{_CALL}{STARTS_LATER}",
+            rf"{_CALL}{WAS_RESTARTED}",
+            rf"{re.escape(ACTIVATE)}: {IS_STOPPING}",
+        )
+    )
+)
+#: Start errors of a running plugin that end without a change to the container.
+_MESH_NOT_READY: Final = re.compile(
+    "|".join(
+        (
+            rf"{_CALL}{_NO_ADDRESS}allocator status: ",
+            rf"{_CALL}cannot get address \S+ it belongs to \S+ which is unreachable",
+            rf"{_CALL}{OUTDATED_NETWORK}",
+            rf"{_CALL}{NO_DOCKER_RESPONSE}",
+            # The container can start after the rejoin.
+            rf"{_CALL}this host \S+ is a copy of .*: run 'weave rejoin' here",
+            rf"{_CALL}.*this ephemeral host has lost contact with the majority",
+        )
+    )
+)
+
+#: Docker's errors while a container that another one needs is not running.
+_NEEDED_STOPPED: Final = re.compile(r"\ba non running container\b|\bcontainer \S+ is not running")
+#: Docker shows an empty one as null until it has loaded the container again at its own start.
+_DNS_LISTS: Final = ("Dns", "DnsOptions", "DnsSearch")
+#: The settings that can be `container:X`. With `Links`, they are all that make a start depend on another.
+_SHARED_NAMESPACES: Final = ("NetworkMode", "PidMode", "IpcMode")
+
+
+class FailedContainer(NamedTuple):
+    """A container that has run before, and whose last start failed."""
+
+    id: str
+    name: str
+    reason: str
+    has_restart_policy: bool
+    #: The end of its last run, as in RFC 3339.
+    stopped_at: str
+    #: The names of its networks.
+    networks: frozenset[str]
+    #: It was connected to a network after its last run.
+    is_newly_connected: bool
+    #: The IDs or names of the containers that must be running when it starts.
+    needs: frozenset[str]
+    fingerprint: str = ""
+    dependencies: Dependencies = Dependencies()
+
+
+def list_failed(client: Docker, network_ids: Collection[str]) -> Iterator[FailedContainer]:
+    """Yield the containers on these networks that failed to start without the plugin, oldest first."""
+    if not network_ids:
+        return
+    # The ID is empty until a container has started successfully on the network it was connected to.
+    wanted = {*network_ids, ""}
+    rows = _list_exited(client)
+    on_networks = (row for row in rows if any(entry.network_id in wanted for entry in read_endpoints(row)))
+    for details in inspect_rows(client, on_networks).details:
+        if failed_without_plugin(details):
+            yield _to_failed(details)
+
+
+def list_failed_dependents(client: Docker) -> Iterator[FailedContainer]:
+    """Yield the containers that failed to start because one that they need was down, oldest first."""
+    rows = _list_exited(client)
+    # A failed start sets another exit status.
+    candidates = (row for row in rows if not (row.get("Status") or "").startswith("Exited (0)"))
+    for details in inspect_rows(client, candidates).details:
+        if _has_error(details, _NEEDED_STOPPED):
+            yield _to_failed(details)
+
+
+def _list_exited(client: Docker) -> Sequence[Facts]:
+    return list_container_rows(client, all=True, filters={"status": ["exited"]})[::-1]
+
+
+def failed_without_plugin(details: Facts) -> bool:
+    """Whether the container has run before, and failed to start because the plugin was missing.
+
+    With a restart policy, it also counts if the plugin was waiting for other hosts.
+    """
+    return _has_error(details, _WEAVE_DOWN) or (
+        has_restart_policy(details) and _has_error(details, _MESH_NOT_READY)
+    )
+
+
+def _has_error(details: Facts, reason: re.Pattern[str]) -> bool:
+    """The container of a failed `docker run` has the status `created`, and so never matches."""
+    state = details["State"]
+    return state["Status"] == "exited" and reason.search(state.get("Error") or "") is not None
+
+
+def _to_failed(details: Facts) -> FailedContainer:
+    networks = read_networks(details)
+    return FailedContainer(
+        id=details["Id"],
+        name=details["Name"].removeprefix("/"),
+        reason=str(details["State"]["Error"]),
+        has_restart_policy=has_restart_policy(details),
+        stopped_at=details["State"].get("FinishedAt") or "",
+        networks=frozenset(networks),
+        is_newly_connected=not all(entry.get("NetworkID") for entry in networks.values()),
+        needs=frozenset(_list_needed(details.get("HostConfig") or {})),
+        fingerprint=take_fingerprint(details),
+        dependencies=read_dependencies(details),
+    )
+
+
+def take_fingerprint(details: Facts) -> str:
+    """Return a value that changes when the container starts, is updated or renamed, or changes networks."""
+    host_config = dict(details.get("HostConfig") or {})
+    for key in host_config.keys() & _DNS_LISTS:
+        host_config[key] = host_config[key] or []
+    settings = [details.get("Id"), details.get("Name"), host_config]
+    text = json.dumps([*settings, details["State"].get("StartedAt"), sorted(read_networks(details))])
+    return hashlib.sha256(text.encode()).hexdigest()[:16]
+
+
+def _list_needed(host_config: Facts) -> Iterator[str]:
+    for setting in _SHARED_NAMESPACES:
+        kind, _, owner = (host_config.get(setting) or "").partition(":")
+        if kind == "container":
+            yield owner
+    for link in host_config.get("Links") or ():  # as in "/db:/web/alias"
+        yield link.partition(":")[0].removeprefix("/")
+
+
+def restart_failed(client: Docker, failed: FailedContainer) -> bool:
+    """Start the container if it is still as it was listed; True if it was started. Raises DockerError."""
+    details = inspect_container(client, failed.id)
+    if details is None or details["State"]["Status"] != "exited" or _to_failed(details) != failed:
+        return False
+    with docker_errors(f"start container {failed.name}"), suppress(NotFound):
+        client.api.start(failed.id)
+        return True
+    return False
