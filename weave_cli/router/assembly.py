@@ -84,7 +84,7 @@ class Router:
         ipam = None
         if options.address_range is not None:
             ipam = IpamSubsystem(context, journal, peers, self.exposures, self.names)
-        self._ipam = ipam or NoIpam()
+        self._ipam: IpamSubsystem | NoIpam = ipam or NoIpam()
         self._allocator = ipam.allocator if ipam else None
         networks = NetworksSubsystem(context, datapath, self._dns, peers.inquiries, self._ipam.address_space)
         self._shared_networks = networks

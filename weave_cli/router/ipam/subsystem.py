@@ -41,7 +41,7 @@ _LAST_GOSSIP_S: Final = 0.3
 
 
 class NoIpam(Subsystem):
-    """The stand-in for a router without an address range. IpamSubsystem overrides each method."""
+    """The stand-in for IpamSubsystem in a router without an address range."""
 
     address_space = NO_ADDRESS_SPACE
 
@@ -52,15 +52,12 @@ class NoIpam(Subsystem):
         return 0
 
     def select_informed(self, neighbours: Collection[PeerName]) -> Collection[PeerName]:
-        """The peers that can do without our ring for a while."""
         return neighbours
 
     def list_watched(self) -> Collection[PeerName]:
-        """The peers that are reported while they are unreachable."""
         return ()
 
     def rejoin(self) -> bool:
-        """Accept a takeover or another ring; False if there is nothing to accept."""
         return False
 
     def restore_nicknames(self) -> None: ...
@@ -72,7 +69,7 @@ class NoIpam(Subsystem):
     def stop(self) -> None: ...
 
 
-class IpamSubsystem(NoIpam):
+class IpamSubsystem(Subsystem):
     """The allocator and the API's service for addresses. Requires an address range in the options.
 
     Built in two steps, because the networks need the allocator, and the service needs the networks.
@@ -175,15 +172,18 @@ class IpamSubsystem(NoIpam):
         return self.service
 
     def list_watched(self) -> set[PeerName]:
+        """The peers that are reported while they are unreachable."""
         return self.allocator.peers.other_owners() | self.leases.hosts()
 
     def select_informed(self, neighbours: Collection[PeerName]) -> Collection[PeerName]:
+        """The peers that can do without our ring for a while."""
         return self.allocator.peers.other_owners()
 
     def count_rejoins(self) -> int:
         return self._effects.rejoins
 
     def rejoin(self) -> bool:
+        """Accept a takeover or another ring; False if there is nothing to accept."""
         return self.allocator.rejoin(self._context.clock())
 
     def restore_nicknames(self) -> None:
