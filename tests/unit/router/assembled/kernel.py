@@ -335,7 +335,7 @@ _CALLS = {
     "expose.subsystem": "check_connected_subnets check_routes ensure_exposure_link find_link"
     " remove_exposure_links remove_link",
     "ipam.unrecorded_addresses": "list_addresses_or_warn",
-    "ipam.ephemeral": "list_addresses_or_warn remove_link",
+    "ipam.leases.effects": "list_addresses_or_warn remove_link",
     "members.subsystem": "find_default_source list_external_ipv4 list_external_ipv6",
     "members.upkeep": "is_own_address",
     "networks.internal_dns_sockets": "_open_socket",
