@@ -10,6 +10,8 @@ half an hour.
 `--exited` instead runs that many jobs without `--rm` on a /24, so that its addresses wrap around. It prints
 the CPU time of dockerd and the plugin for each kind of start, before and after the jobs, and the ratio. Each
 is the median of nine starts, with the work that follows them. The bridge is measured while weave is stopped.
+Exited containers make a start more expensive for dockerd, which searches them whenever a daemon lists
+containers.
 """
 
 from __future__ import annotations

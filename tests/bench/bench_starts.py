@@ -5,6 +5,8 @@
 The host has an encrypted launch, and the given numbers of containers on a created network. One more is run
 and removed there, or on a bridge. Each figure is a median, less the CPU time of an idle period of the same
 length, which has a row of its own. `--release` also measures that commit, at the same time on another host.
+A container on a bridge costs something too: the router guards its port, and both other daemons inspect it,
+because it may be a sidecar or get an interface from `weave attach`.
 The last rows are the delays of protections and repairs, which a cheaper start must not prolong.
 """
 

@@ -2,7 +2,8 @@
 
 One pinned thread holds both ends of each TCP connection. Between namespaces the kernel delivers a packet
 inside the send call, so elapsed time is the CPU cost of the whole path. The paths take turns every
-millisecond or two, which exposes all of them to the same noise.
+millisecond or two, which exposes all of them to the same noise. A turn yields the median of its operations,
+and a run the mean of all turns, so it needs an idle machine.
 
 WireGuard encrypts in kernel threads on all CPUs, so its elapsed time is its CPU cost only with a single CPU.
 """
