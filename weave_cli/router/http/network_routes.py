@@ -81,6 +81,7 @@ class NetworkRoutes:
     # The devices of isolated networks, for the plugin
 
     async def ensure_devices(self, request: web.Request) -> web.Response:
+        """Create the devices of an isolated network, and respond with the name of its bridge."""
         return text_response((await self._router.isolated_networks.ensure(request.match_info["key"])).bridge)
 
     async def drop_devices(self, request: web.Request) -> web.Response:
@@ -113,6 +114,7 @@ class NetworkRoutes:
         return json_response(await status.inspect(name, self._router.report()))
 
     async def watch(self, request: web.Request) -> web.Response:
+        """Let the plugin follow the list of networks: it sends the last `revision` that it has seen."""
         feed = self._router.network_status.feed
         if not await feed.watch((await read_form(request)).get("revision", "")):
             return text_response("the router is stopping\n", status=503)
