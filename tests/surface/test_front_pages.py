@@ -15,8 +15,24 @@ def test_the_first_paragraph_says_what_weave_replaces():
 
 
 def test_the_readme_shows_the_basics_before_the_recipes():
-    landmarks = ["host2$", "make demo", "make test", "weave launch-router", "## What it does", "https.md"]
+    landmarks = [
+        "host2$ weave launch $HOST1",
+        "host1$ weave launch --encrypt",
+        "$ weave place",
+        "make demo",
+        "make test",
+        "weave launch-router",
+        "--mesh-network-name",
+        "## What it does",
+        "https.md",
+    ]
     assert sorted(landmarks, key=_README.index) == landmarks
+
+
+def test_the_encrypted_setup_directly_follows_the_first_example():
+    between = _README.partition("ping -c1 -q foo\n")[2].partition("host1$ weave launch --encrypt")[0]
+    (command,) = re.findall(r"^[\w-]+\$ (.*)", between, re.MULTILINE)
+    assert command.endswith("weave reset")
 
 
 def test_upgrade_notes_are_few_and_link_to_the_steps_for_the_previous_release():

@@ -16,6 +16,8 @@ from tests.lab.harness.hosts import LabHost
 from tests.lab.harness.terminal import Terminal
 from tests.lab.helpers.operations import at_once, wait_for_connections
 
+_HOSTS: Final = ("host1$", "host2$")
+_EVERY_HOST: Final = "every-host$"
 _CONTAINER: Final = "root@container:/#"
 #: Not for lab hosts, which have weave already. tests/packaging/test_pipx.py runs the first of these.
 _OTHER_COMMANDS: Final = ("sudo PIPX_HOME=", "make ")
@@ -30,8 +32,9 @@ def _read_steps() -> Iterator[tuple[str, str]]:
         for line in () if language else block.splitlines():
             if not line.startswith(_OTHER_COMMANDS) and _NEEDS_A_PROJECT not in line:
                 prompt, _, command = line.partition(" ")
-                assert prompt in ("host1$", "host2$", _CONTAINER), f"which host runs this? {line}"
-                yield prompt, command
+                assert prompt in (*_HOSTS, _EVERY_HOST, _CONTAINER), f"which host runs this? {line}"
+                for host_prompt in _HOSTS if prompt == _EVERY_HOST else (prompt,):
+                    yield host_prompt, command
 
 
 def _type_into_container(terminal: Terminal, steps: Iterator[tuple[str, str]]) -> str:
