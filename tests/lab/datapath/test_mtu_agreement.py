@@ -24,7 +24,7 @@ from tests.lab.helpers.operations import (
 )
 
 _LIMIT_S = 180
-_GUIDE = Path(__file__).parents[3] / "docs/guides/vpn.md"
+_GUIDE = Path(__file__).parents[3] / "docs/guides/nat.md"
 
 
 def _launch(host, options="", variables=""):
