@@ -1,4 +1,6 @@
-"""Discovery's part of the host's stored configuration (docs/reference/discovery.md#stored-settings).
+"""Discovery's part of the host's stored configuration, in /var/lib/weave-config/discovery/networks.json.
+
+    {"format": 1, "networks": {"weave": {"id": "name:weave", "prefixes": ["traefik."], "realNames": true}}}
 
 The router writes it, because the settings change through its API. It has a directory of its own, so that the
 router cannot change the options with which the daemons run.

@@ -201,7 +201,7 @@ def test_status_shows_containers_that_an_explicit_mtu_has_left_behind(host):
 
 
 @pytest.mark.night
-def test_the_commands_of_the_vpn_guide(two_hosts):
+def test_the_guides_commands_for_a_vpn(two_hosts):
     first, second = two_hosts
     named = {host.name: host for host in two_hosts}
     inviting, restricting = re.findall(r"^(host\d)\$ (.*)", _GUIDE.read_text(), re.MULTILINE)
