@@ -254,6 +254,7 @@ PURE = (
     "weave_cli.router.networks.internal_dns_tcp",
     "weave_cli.router.peers.address_book",
     "weave_cli.router.peers.inquiry_messages",
+    "weave_cli.router.store.formats",
     "weave_cli.router.wire",
     "weave_cli.router_api.container_calls",
     "weave_cli.router_api.container_records",

@@ -6,7 +6,9 @@ Changes here only add: after a failed upgrade, the last release runs again on th
 from __future__ import annotations
 
 import sqlite3
+from collections.abc import Mapping
 from pathlib import Path
+from typing import Any
 
 from weave_cli.base.names import PLUGIN_STATE
 from weave_cli.engine.docker_network import DockerNetwork
@@ -46,6 +48,11 @@ def add_missing_columns(database: sqlite3.Connection) -> None:
         present = {row[1] for row in database.execute(f"PRAGMA table_info({table})")}
         if column.split()[0] not in present:
             database.execute(f"ALTER TABLE {table} ADD COLUMN {column}")
+
+
+def complete_network_names(saved: Mapping[str, Any]) -> dict[str, Any]:
+    """0.9.0 saved neither of these keys, so each of its local networks may have been a project's."""
+    return {"standalone": [], "router": "", **saved}
 
 
 def review_network(known: NetworkConfig | None, network: DockerNetwork) -> NetworkConfig | None:

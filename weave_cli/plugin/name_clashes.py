@@ -17,6 +17,7 @@ from weave_cli.base.errors import StoreError
 from weave_cli.base.names import SHARED_LABEL
 from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.plugin.journal import Journal
+from weave_cli.plugin.journal_formats import complete_network_names
 from weave_cli.router_api.discovery import PROJECT_LABEL
 
 log = logging.getLogger(__name__)
@@ -30,12 +31,12 @@ class NameClashes:
     def __init__(self, journal: Journal) -> None:
         self._journal = journal
         self._saved = json.loads(journal.find_fact(_KEY) or '{"local": [], "clashes": []}')
-        self._local: set[str] = set(self._saved["local"])
-        self._clashes: set[str] = set(self._saved["clashes"])
-        # 0.9.0 saved neither of these, so each of its local networks may have been a project's.
+        saved = complete_network_names(self._saved)
+        self._local: set[str] = set(saved["local"])
+        self._clashes: set[str] = set(saved["clashes"])
         #: The local networks that belong to no Compose project.
-        self._standalone: set[str] = set(self._saved.get("standalone", ()))
-        self._router_instance: str = self._saved.get("router", "")
+        self._standalone: set[str] = set(saved["standalone"])
+        self._router_instance: str = saved["router"]
 
     def __contains__(self, name: str) -> bool:
         return name in self._clashes

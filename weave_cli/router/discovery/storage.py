@@ -27,7 +27,7 @@ State = Mapping[str, tuple[NetworkSettings, Collection[PeerName]]]
 class Storage:
     """The settings file in `directory` is authoritative. The database has a copy, and the hosts.
 
-    `directory` is None if the router was started by hand, or by a unit that 0.4.0 wrote.
+    `directory` is None if the router was started by hand, or by a unit that does not give it one.
     """
 
     def __init__(self, store: Store, directory: Path | None) -> None:

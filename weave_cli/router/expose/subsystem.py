@@ -45,7 +45,7 @@ from weave_cli.router_api.report.reports import Report
 
 log = logging.getLogger(__name__)
 
-#: The key in the store. Releases before 0.5.0 read only that of the automatic network.
+#: The key in the store. The exposures on the automatic network have their own.
 _KEY: Final = "network exposures"
 #: How often addresses are compared with the allocator's records, and how often devices are repaired.
 _CHECK_INTERVAL_S: Final = 2.0

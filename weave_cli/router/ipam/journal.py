@@ -26,7 +26,7 @@ _GENERATION_KEY: Final = "share_generation"
 _LEASE_KEY: Final = "lease"
 #: Addresses that were used as fixed ones, oldest first, separated by spaces.
 _FIXED_KEY: Final = "fixed_addresses"
-#: Since 0.11.0: set in a backup, and kept after its restoration until the ring is known to be current.
+#: Set in a backup, and kept after its restoration until the ring is known to be current.
 _BACKUP_KEY: Final = "is_backup"
 
 #: The whole range, the peers that first divided it, and the ranges that this host owns.
@@ -92,7 +92,7 @@ class SqliteJournal:
         self._ring_on_disk = RingOnDisk(Range(start, end), seeds, {entry.token: entry for entry in entries})
         ring = Ring(Range(start, end), entries, seeds)
         if self._us is not None and self._ring is None and _find_share(ring, self._us) != self._copied_share:
-            # The copy is lost, or the database is from 0.2.0, which had none. The next commit writes it.
+            # The copy is missing or outdated. The next commit writes it.
             self._ring = ring
             self._copied_share = None
         return SavedState(ring, self._holdings(), self._load_fixed(), self.is_restored())

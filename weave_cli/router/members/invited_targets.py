@@ -11,19 +11,17 @@ from collections.abc import Callable, Iterable, Mapping
 from weave_cli.base.names import PeerName
 from weave_cli.router.members.invitations import Invitation
 from weave_cli.router.members.roster import Roster
+from weave_cli.router.store.formats import infer_invited
 
 #: Returns the peer that was last seen at a target; None if none was since the user last gave that target.
 FindPeer = Callable[[str], PeerName | None]
 
 
 def recall_dialled(roster: Roster, invitations: Iterable[Invitation], find_peer: FindPeer) -> dict[str, str]:
-    """Map the targets from `weave invite --dial` to host keys, for the state of 0.8.0, which lacks that."""
-    return {
-        invitation.dial: key
-        for invitation in invitations
-        for key in invitation.used_by
-        if invitation.dial and find_peer(invitation.dial) == _find_name(roster, key)
-    }
+    """Map the targets from `weave invite --dial` to host keys, if the database lacks that."""
+    dialled = [(each.dial, key) for each in invitations if each.dial for key in each.used_by]
+    names = {key: profile.name for key, profile in roster.profiles.items()}
+    return infer_invited(dialled, names, find_peer)
 
 
 def match_inviter(roster: Roster, target: str, find_peer: FindPeer) -> dict[str, str]:

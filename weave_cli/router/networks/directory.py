@@ -56,7 +56,7 @@ from weave_cli.router_api.shared_networks import NetworkEntry, NetworkRequest
 
 log = logging.getLogger(__name__)
 
-#: Keys in the store: the two tables of definitions.py. An old database may lack any of the keys here.
+#: Keys in the store: the two tables of definitions.py.
 _KEYS: Final = ("networks", "networksOutside")
 #: The definitions that this host holds, each with `yieldsTo`.
 _HELD_KEY: Final = "networksHeld"

@@ -12,12 +12,12 @@ from typing import Final
 
 from weave_cli.base.errors import WeaveError
 from weave_cli.base.host_port import move_port
-from weave_cli.base.names import MESH_PORT
 from weave_cli.base.secret_files import NETWORK_FILE, read_secret_file
 from weave_cli.daemon.router_options import RouterOptions
 from weave_cli.router.peers.address_book import BOOK_KEY, AddressBook
 from weave_cli.router.peers.configured_peers import read_invited, save_invited
 from weave_cli.router.store.database import Store
+from weave_cli.router.store.formats import infer_former_port
 
 log = logging.getLogger(__name__)
 
@@ -32,10 +32,8 @@ def follow_port_change(store: Store, options: RouterOptions) -> None:
     if old == new:
         return
     store.save_text(_KEY, str(new))
-    if old is None and any(
-        move_port(peer, new, MESH_PORT) in (targets or ()) for peer in {*options.peers} - {*(targets or ())}
-    ):
-        old = MESH_PORT  # releases before 0.5.0 did not store the port, but relaunch has moved the peers
+    if old is None:
+        old = infer_former_port(targets or (), options.peers, new)
     if old is None or not _is_member(options):
         return
     log.info("the port has changed from %d to %d: expecting the same of the other members", old, new)

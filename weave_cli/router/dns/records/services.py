@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.router.dns.registry.entries import fold_name
+from weave_cli.router.store.formats import ANY_NETWORK
 from weave_cli.router_api.compose_services import ComposeService
 from weave_cli.router_api.container_records import ContainerRecord
 
@@ -16,8 +17,6 @@ log = logging.getLogger(__name__)
 MAX_SERVICES: Final = 20_000
 #: Beyond this, the oldest use of a name is forgotten.
 MAX_USES_PER_NAME: Final = 1024
-#: Release 0.10.0 did not store the network on which a project had a name.
-ANY_NETWORK: Final = ""
 
 
 class NameUse(NamedTuple):

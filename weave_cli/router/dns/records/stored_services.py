@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import json
 import logging
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Final, NamedTuple
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.json_values import Json
 from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.host.system.identity import read_boot_id
-from weave_cli.router.dns.records.services import ANY_NETWORK, NameUse, Removal
+from weave_cli.router.dns.records.services import NameUse, Removal
 from weave_cli.router.dns.records.table import RecordTable
 from weave_cli.router.store.database import Store
+from weave_cli.router.store.formats import read_earlier_uses, read_name_uses
 from weave_cli.router_api.compose_services import ComposeService, format_services, parse_services
 
 log = logging.getLogger(__name__)
@@ -141,8 +142,7 @@ def _parse_removed(text: str) -> Mapping[ComposeService, Removal]:
         if text and (saved := Json.parse(text))["boot"].raw == read_boot_id():
             return {
                 service: Removal(
-                    set(row["interfaces"].texts()),
-                    frozenset(_parse_uses(row.get("earlier_projects", []), row.get("earlier_networks", {}))),
+                    set(row["interfaces"].texts()), frozenset(map(NameUse._make, read_earlier_uses(row)))
                 )
                 for row in saved["removed"].elements()
                 for service in parse_services(row["services"].raw)
@@ -160,18 +160,14 @@ def _group(uses: Iterable[NameUse]) -> dict[str, list[str]]:
     return networks
 
 
-def _parse_uses(projects: Json, networks: Json) -> Iterator[NameUse]:
-    """Combine a list of projects with their networks, which are separate so that 0.10.0 can read the list."""
-    for project in projects.texts():
-        for network in networks.get(project, [ANY_NETWORK]).texts():
-            yield NameUse(project, network)
-
-
 def _load_uses(store: Store) -> Mapping[str, tuple[NameUse, ...]]:
     try:
         projects = Json.parse(store.find_text(_PROJECTS_KEY) or "{}").table()
         networks = Json.parse(store.find_text(_NETWORKS_KEY) or "{}")
-        return {name: tuple(_parse_uses(projects[name], networks.get(name, {}))) for name in projects}
+        return {
+            name: tuple(map(NameUse._make, read_name_uses(projects[name], networks.get(name, {}))))
+            for name in projects
+        }
     except ValueError as error:
         log.warning("discarding the unreadable list of projects that share a service name: %s", error)
         return {}

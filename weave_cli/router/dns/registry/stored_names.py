@@ -22,6 +22,7 @@ from weave_cli.net.addresses import Cidr, parse_any_cidr
 from weave_cli.net.ipv6 import find_ipv4
 from weave_cli.router.dns.registry.entries import Identity, NameEntry, fold_name
 from weave_cli.router.store.database import Store
+from weave_cli.router.store.formats import complete_name
 
 log = logging.getLogger(__name__)
 
@@ -138,16 +139,16 @@ def _decode_name(row: Mapping[str, Any]) -> PersistentName:
         hostname=row["hostname"],
         owner=row["owner"],
         address=row["address"],
-        link=row.get("link", 0),
-        boot=row.get("boot", ""),
-        local_subnet=row.get("local_subnet", ""),
+        link=row["link"],
+        boot=row["boot"],
+        local_subnet=row["local_subnet"],
     )
 
 
 def _decode(text: str) -> list[PersistentName]:
     """Decode the stored names. Unreadable data is discarded, because the router must start anyway."""
     try:
-        names = [_decode_name(row) for row in json.loads(text)]
+        names = [_decode_name(complete_name(row)) for row in json.loads(text)]
         for name in names:
             _ = name.subnet
     except (KeyError, TypeError, ValueError, UsageError) as error:
