@@ -72,7 +72,7 @@ def _list_backups() -> list[Path]:
 
 
 def discard_backup(client: Docker, settings: Settings) -> None:
-    """Remove the backup, which a router before 0.11.0 would not update. Keeps the copies of lost files."""
+    """Remove the backup, which the router of a rollback may not update. Keeps the copies of lost files."""
     if (directory := find_state_directory(client, settings)) and directory != backup_path():
         clear_state(backup_path(), keep=[name for name in _BACKUP_FILES if not (directory / name).exists()])
 

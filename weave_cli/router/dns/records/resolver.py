@@ -99,20 +99,16 @@ class NameResolver:
         self._registry = registry
         self._names = names
         self._records = records
-        self._is_recovered = False
         self._suffix = "." + fold_relative(registry.domain)
         records.find_domain_uses_with(self._list_domain_uses)
 
     @property
     def generation(self) -> int:
-        """A counter that changes whenever a result may have changed.
+        """A counter that changes whenever a result may have changed, once the names are complete.
 
         It is read for every query, so it avoids calls.
         """
-        if self._is_recovered:
-            return self._registry.generation + self._records.generation
-        self._is_recovered = self._names.is_complete()
-        return -1 - self._names.generation - self._records.generation
+        return self._registry.generation + self._records.generation
 
     def reverse(self, address: int, find_client: Callable[[], Client]) -> ReverseName:
         """Answer as Docker does for a client on the address's created network, and otherwise as Weave Net."""

@@ -42,21 +42,12 @@ class RecoveringNames:
                 self._by_address.setdefault(address, []).append(identity)
         self._removed: frozenset[Identity] = frozenset()
         self._is_over = False
-        self._changes = 0
-
-    @property
-    def generation(self) -> int:
-        """A counter that changes whenever a result may have changed.
-
-        It rises on every read until recovery is complete, so that no response is cached.
-        """
-        generation = self._registry.generation + self._changes
-        if not (self._is_over or self.is_complete()):
-            self._changes += 1
-        return generation
 
     def is_complete(self) -> bool:
-        """Whether recovery is over, so that a name that is not found does not exist."""
+        """Whether recovery is over, so that a name that is not found does not exist. Once true, it stays so.
+
+        Until then, results change with time and with `remove`, so they must not be cached.
+        """
         if not self._is_over:
             is_late = self._clock() >= self._ends_at
             self._is_over = is_late or not (self._count_missing() or self._has_lost_names)

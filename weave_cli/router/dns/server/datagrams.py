@@ -100,7 +100,8 @@ class DatagramLoop:
             packet, client = receive(_MAX_QUERY)
             if names.generation != generation:
                 # Read before any lookup, so that a later change is noticed with the next packet.
-                generation = names.generation
+                # While names are incomplete, results change without notice, so each packet clears the cache.
+                generation = names.generation if self._responder.is_complete() else None
                 self._clear_cache()
             bodies = find(question := packet[2:])
             if bodies is None and (by_client := find_by_client(question)) is not None:

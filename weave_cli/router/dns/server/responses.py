@@ -128,7 +128,7 @@ class DnsResponder:
 
         `is_complete` returns whether all names are known, so that unknown ones get NXDOMAIN.
         """
-        self._is_complete = is_complete
+        self.is_complete = is_complete
         self._names = names
         self._domain = tuple(label.encode().lower() for label in domain.split(".") if label)
         self._ttl = ttl
@@ -184,7 +184,7 @@ class DnsResponder:
         resolution = self._resolve(query, find_client, is_in_domain=len(name) == 1)
         if resolution.addresses is not None:
             return self._answer(flags, query, over_udp, resolution, zone=_QUESTION_NAME)
-        if resolution.is_pending or (resolution.is_reserved and not self._is_complete()):
+        if resolution.is_pending or (resolution.is_reserved and not self.is_complete()):
             return Unanswered.WAIT
         if not resolution.is_reserved:
             return Unanswered.ASK_UPSTREAM
@@ -204,7 +204,7 @@ class DnsResponder:
         resolution = self._resolve(query, find_client, is_in_domain=True)
         if resolution.addresses is not None:
             return self._answer(flags, query, over_udp, resolution, zone=zone)
-        if resolution.is_pending or not self._is_complete():
+        if resolution.is_pending or not self.is_complete():
             return Unanswered.WAIT
         rcode = _NXDOMAIN if relative and not resolution.has_descendants else _NOERROR
         return _fixed(self._negative(flags | AA, rcode, query, zone), resolution.client)
@@ -219,7 +219,7 @@ class DnsResponder:
         client = resolution.client or find_client()
         if flags & RD and client.is_outside_weave:
             return Unanswered.ASK_UPSTREAM
-        if resolution.is_pending or not self._is_complete():
+        if resolution.is_pending or not self.is_complete():
             return Unanswered.WAIT
         # An unidentified client may be on a weave network after all, so no network must have the name.
         if flags & RD and not client.is_container and resolution.client is None:
@@ -292,7 +292,7 @@ class DnsResponder:
         data = encode_name(hostname) if hostname is not None else None
         if data is None:
             is_private = not ip_address(address).is_global
-            return Unanswered.WAIT if is_private and not self._is_complete() else Unanswered.ASK_UPSTREAM
+            return Unanswered.WAIT if is_private and not self.is_complete() else Unanswered.ASK_UPSTREAM
         if query.record_type != TYPE_PTR:
             # NXDOMAIN would be cached for the container's PTR record too.
             return _fixed(self._negative(flags | AA, _NOERROR, query, _QUESTION_NAME), client)

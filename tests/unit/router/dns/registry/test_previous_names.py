@@ -33,7 +33,7 @@ def test_former_names_are_answered_until_all_are_back() -> None:
     registry, now = make_harness().registry, [0.0]
     former = [entry("host").identity, entry("alias").identity, entry("far", address=2).identity]
     names = RecoveringNames(registry, former, lambda: now[0])
-    assert not names.is_complete() and names.generation != names.generation
+    assert not names.is_complete()
     assert (_lookup(names, "HOST.weave.local."), names.reverse(1)) == ([1], "host.weave.local.")
     registry.add("host.weave.local.", "c1", 3, NOW)
     assert _lookup(names, "host.weave.local.") == [3], "the registry takes precedence"
@@ -44,7 +44,7 @@ def test_former_names_are_answered_until_all_are_back() -> None:
     registry.remove(hostname="host.weave.local.", address=3, now=NOW)
     assert _lookup(names, "host.weave.local.") == [], "removed after it returned"
     registry.add("far.weave.local.", "c1", 2, NOW)
-    assert names.is_complete() and names.generation == names.generation
+    assert names.is_complete()
 
 
 def test_name_that_does_not_return_expires() -> None:
@@ -129,4 +129,33 @@ def test_query_waits_for_its_name(tcp: bool, monkeypatch: pytest.MonkeyPatch) ->
         assert exchange(query, "127.0.0.1", port=server.port, timeout=10).rcode() == dns.rcode.SERVFAIL
     finally:
         timer.join()
+        server.stop()
+
+
+def test_former_name_is_not_served_from_the_cache_after_its_removal_or_expiry(monkeypatch) -> None:
+    monkeypatch.setattr(upstream, "_NAMES_WAIT_S", 0.1)
+    registry, now = make_harness().registry, [0.0]
+    names = RecoveringNames(registry, [entry("a").identity, entry("b").identity], lambda: now[0])
+    resolver = NameResolver(registry, names, RecordTable())
+    server = DnsServer(
+        "127.0.0.1",
+        0,
+        resolver,
+        domain="weave.local.",
+        is_complete=names.is_complete,
+        may_recurse=lambda client: True,
+    )
+
+    def is_served(name: str) -> bool:
+        query = dns.message.make_query(f"{name}.weave.local.", "A")
+        return bool(dns.query.udp(query, "127.0.0.1", port=server.port, timeout=10).answer)
+
+    server.start()
+    try:
+        assert is_served("a") and resolver.generation == resolver.generation
+        names.remove("a.weave.local.", None, None)
+        assert not is_served("a") and is_served("b")
+        now[0] = RECOVERY_S
+        assert not is_served("b")
+    finally:
         server.stop()
