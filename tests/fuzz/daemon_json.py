@@ -14,12 +14,12 @@ def seeds() -> list[bytes]:
         '{"a": 1e999}',
         '{"a": ' + "[" * 2000,
     )
-    return [text.encode(encoding) for text in texts for encoding in ("utf-8", "utf-8-sig", "utf-16")]
+    return [text.encode(encoding) for text in texts for encoding in ("utf-8", "utf-8-sig")]
 
 
 def check(data: bytes) -> None:
     try:
-        text = daemon_json.decode(data)
+        text = data.decode("utf-8-sig")
         daemon_json.read_servers(text)
     except ValueError:
         return

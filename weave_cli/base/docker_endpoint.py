@@ -301,11 +301,10 @@ def _read_file(path: Path) -> bytes:
 
 
 def _decode(data: bytes) -> object:
-    """Decode a JSON file of the Docker CLI; None if it is empty.
-
-    Accepts byte-order marks, UTF-16 and UTF-32 from Windows editors.
-    """
-    text = data.decode(json.detect_encoding(data), errors="replace")
+    """Decode a JSON file as the Docker CLI does; None if it is empty. Raises ValueError."""
+    text = data.decode(errors="replace")
+    if not text[:1].isascii():
+        raise ValueError("Docker reads only UTF-8 without a byte-order mark")
     start = len(text) - len(text.lstrip(" \t\r\n"))
     # The Docker CLI ignores anything after the first value.
     return json.JSONDecoder().raw_decode(text, start)[0] if text[start:] else None

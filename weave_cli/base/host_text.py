@@ -10,7 +10,7 @@ from pathlib import Path
 
 
 def decode_text(data: bytes) -> str:
-    """Replace each invalid byte with `?`. Unlike U+FFFD, that keeps a name within its length limit."""
+    """Replace each invalid byte with `?`. Unlike U+FFFD, that keeps a device name within its limit."""
     return data.decode(errors="surrogateescape").encode(errors="replace").decode()
 
 
@@ -21,7 +21,7 @@ def clean_name(name: str) -> str:
 
 def read_host_text(path: str | Path) -> str:
     """Raises OSError."""
-    return decode_text(Path(path).read_bytes())
+    return Path(path).read_bytes().decode(errors="replace")
 
 
 def split_columns(line: bytes) -> list[str]:

@@ -6,7 +6,6 @@ the file that `weave launch` writes for the router contains both the new and the
 
 from __future__ import annotations
 
-import codecs
 import os
 import stat
 from base64 import b64decode, b64encode
@@ -78,38 +77,12 @@ def split_passwords(password: bytes) -> tuple[bytes, bytes | None]:
     return new, old
 
 
-def describe_invisible_content(password: bytes) -> str | None:
-    """Describe invisible content that an editor may have added, such as `ends with whitespace`.
+def has_invisible_characters(password: bytes) -> bool:
+    """Whether an editor may have added something, such as a byte-order mark or an empty line.
 
-    Hosts compare passwords byte for byte, so such content makes a different password. Returns None for a
-    clean password and for random bytes.
+    Hosts compare passwords byte for byte, so that makes a different password.
     """
-    if _is_utf16(password):
-        return "is saved as UTF-16"
-    if any(byte < 0x20 and byte not in b"\t\r\n" for byte in password):
-        return None
-    findings = ["begins with a byte-order mark"] if password.startswith(codecs.BOM_UTF8) else []
-    text = password.removeprefix(codecs.BOM_UTF8).decode("utf-8", "surrogateescape")
-    clean = text.strip()
-    end = text[len(text.rstrip()) :]
-    if any("\udc80" <= character <= "\udcff" for character in text):
-        findings.append("is not saved as UTF-8")
-    if text != text.lstrip():
-        findings.append("begins with whitespace")
-    if len(clean.splitlines()) > 1:
-        findings.append("has several lines")
-    if len(end.splitlines()) > 1 or end.endswith(("\n", "\r")):
-        findings.append("ends with empty lines")
-    elif end:
-        findings.append("ends with whitespace")
-    return " and ".join(findings) or None
-
-
-def _is_utf16(password: bytes) -> bool:
-    """Whether a password appears to be encoded in UTF-16.
-
-    It then has a byte-order mark, or every second byte is zero, as for ASCII text.
-    """
-    if password.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        return True
-    return len(password) > 1 and not (any(password[::2]) and any(password[1::2]))
+    if any(byte < 0x20 and byte not in b"\0\t\r\n" for byte in password):
+        return False  # random bytes, which no editor has written
+    text = password.decode(errors="surrogateescape")
+    return text != text.strip() or not text.isprintable()

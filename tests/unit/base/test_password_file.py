@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from weave_cli.base.errors import UsageError
-from weave_cli.base.password_file import describe_invisible_content, read_password_file
+from weave_cli.base.password_file import has_invisible_characters, read_password_file
 
 
 @pytest.fixture
@@ -62,26 +62,23 @@ def test_oversized_or_unreadable_file_is_rejected(file: Path, tmp_path: Path) ->
 @pytest.mark.parametrize(
     ("data", "expected"),
     [
-        (b"wEaVe", None),
-        (b"two words", None),
-        ("pässwörd ☃".encode(), None),
-        (b"\xff\x07\x00wEaVe ", None),
-        ("pässwörd".encode("cp1252"), "is not saved as UTF-8"),
-        (b"\xef\xbb\xbfwEaVe", "begins with a byte-order mark"),
-        ("wEaVe".encode("utf-16"), "is saved as UTF-16"),
-        ("wEaVe".encode("utf-16-be"), "is saved as UTF-16"),
-        (b"wEaVe ", "ends with whitespace"),
-        (b"\twEaVe", "begins with whitespace"),
-        (b"wEaVe\n", "ends with empty lines"),
-        (b"wEaVe\r\n\r", "ends with empty lines"),
-        (b"wEaVe\n   ", "ends with empty lines"),
-        (b"wEaVe\nhorse", "has several lines"),
-        (
-            b"\xef\xbb\xbf wEaVe ",
-            "begins with a byte-order mark and begins with whitespace and ends with whitespace",
-        ),
-        (b" ", "begins with whitespace and ends with whitespace"),
+        (b"wEaVe", False),
+        (b"two words", False),
+        ("pässwörd ☃".encode(), False),
+        (b"\xff\x07\x00wEaVe ", False),
+        ("pässwörd".encode("cp1252"), True),
+        (b"\xef\xbb\xbfwEaVe", True),
+        ("wEaVe".encode("utf-16"), True),
+        ("wEaVe".encode("utf-16-be"), True),
+        (b"wEaVe ", True),
+        (b"\twEaVe", True),
+        (b"wEaVe\n", True),
+        (b"wEaVe\r\n\r", True),
+        (b"wEaVe\n   ", True),
+        (b"wEaVe\nhorse", True),
+        (b"\xef\xbb\xbf wEaVe ", True),
+        (b" ", True),
     ],
 )
-def test_invisible_content_is_described(data: bytes, expected: str | None) -> None:
-    assert describe_invisible_content(data) == expected
+def test_invisible_content_is_found(data: bytes, expected: bool) -> None:
+    assert has_invisible_characters(data) is expected

@@ -136,4 +136,4 @@ def test_a_process_name_may_be_cut_inside_a_character(tmp_path):
     (tmp_path / "7/fd").mkdir(parents=True)
     (tmp_path / "7/comm").write_bytes("яя".encode()[:3] + b"\n")
     os.symlink("socket:[1]", tmp_path / "7/fd/3")
-    assert find_socket_owner({"1"}, tmp_path).name == "я?"
+    assert find_socket_owner({"1"}, tmp_path).name == "я\ufffd"

@@ -20,11 +20,6 @@ class _Member(NamedTuple):
     end: int
 
 
-def decode(data: bytes) -> str:
-    """Return the text of a file in UTF-8 or UTF-16, without its byte-order mark. Raises ValueError."""
-    return data.decode(json.detect_encoding(data))
-
-
 def parse(text: str) -> dict[str, Any]:
     """Return the settings; like dockerd, treat an empty file as none. Raises ValueError."""
     try:

@@ -52,8 +52,10 @@ def read_config(path: str) -> str | None:
     if data is None:
         return None
     try:
-        text = daemon_json.decode(data)
+        text = data.decode("utf-8-sig")
         daemon_json.read_servers(text)
+    except UnicodeDecodeError:
+        raise HostError(f"{path} is not encoded in UTF-8", hint="Save it as UTF-8.") from None
     except ValueError as error:
         raise HostError(
             f"{path} is invalid: {describe_error(error)}",
@@ -77,7 +79,7 @@ def read_record() -> Record | None:
 
 
 def _parse_record(data: bytes) -> Record:
-    stored = daemon_json.parse(daemon_json.decode(data))
+    stored = daemon_json.parse(data.decode("utf-8-sig"))
     record = Record(
         file=stored["file"],
         servers=stored["servers"],

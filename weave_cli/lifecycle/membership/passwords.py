@@ -10,7 +10,7 @@ from typing import Final
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import UsageError
 from weave_cli.base.password_file import (
-    describe_invisible_content,
+    has_invisible_characters,
     join_passwords,
     read_password,
     read_password_file,
@@ -39,11 +39,12 @@ def choose_password(options: LaunchOptions, settings: Settings, reporter: Report
     """
     passwords = _read(options, settings)
     for path, password in passwords:
-        if (description := describe_invisible_content(password)) is None:
+        if not has_invisible_characters(password):
             continue
         source, file = ("the password", "FILE") if path is None else (f"password file {path}", path)
         reporter.notice(
-            f"{source} {description}. Every byte counts: hosts with a clean password are refused.\n"
+            f"{source} has invisible characters, or is not saved as UTF-8."
+            " Every byte counts: hosts with a clean password are refused.\n"
             f"To write a clean file for all hosts, in bash: {_WRITE_COMMAND.format(shlex.quote(file))}",
             NoticeCode.PASSWORD_UNCLEAN,
         )

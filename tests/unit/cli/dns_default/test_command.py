@@ -59,9 +59,9 @@ def test_disable_restores_the_file_exactly(host: DockerHost, text: str | None) -
     assert host.run("disable")["noticeCodes"] == ["nothing-to-do"]
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 @pytest.mark.parametrize("text", ["", " \n", "{}", '{"debug": true}'])
-def test_empty_files_and_other_encodings_become_plain_json(
+def test_empty_files_and_byte_order_marks_become_plain_json(
     host: DockerHost, text: str, encoding: str
 ) -> None:
     host.config.write_text(text, encoding)
@@ -69,6 +69,14 @@ def test_empty_files_and_other_encodings_become_plain_json(
     assert json.loads(host.config.read_text()) == json.loads(text.strip() or "{}") | {"dns": _SERVERS}
     host.run("disable")
     assert json.loads(host.config.read_text()) == json.loads(text.strip() or "{}")
+
+
+@pytest.mark.parametrize("encoding", ["utf-16", "latin-1"])
+def test_a_file_in_another_encoding_is_left_alone(host: DockerHost, encoding: str) -> None:
+    host.config.write_text('{"labels": ["hôte=1"]}', encoding)
+    before = host.config.read_bytes()
+    assert "daemon.json is not encoded in UTF-8" in json.dumps(host.run("enable"))
+    assert host.config.read_bytes() == before
 
 
 @pytest.mark.parametrize(
@@ -79,7 +87,6 @@ def test_empty_files_and_other_encodings_become_plain_json(
         b'{"a": NaN}',
         b'{"dns": "1.1.1.1"}',
         b'{"dns": [], "dns": []}',
-        b'{"\xed\xa0\x80": 1}',
     ],
 )
 def test_invalid_file_is_left_alone(host: DockerHost, data: bytes) -> None:

@@ -86,8 +86,8 @@ def test_malformed_configuration_gets_one_warning(
     assert capsys.readouterr().err.count(notice) == 1
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be", "utf-32", "latin-1"])
-def test_configuration_in_any_encoding_selects_the_context(encoding: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize("encoding", ["utf-8", "latin-1"])
+def test_configuration_that_docker_reads_selects_the_context(encoding: str, tmp_path: Path) -> None:
     meta = tmp_path / ".docker/contexts/meta" / hashlib.sha256(b"far").hexdigest()
     meta.mkdir(parents=True)
     context = {"Name": "far", "Endpoints": {"docker": {"Host": "tcp://far:2375"}}}
@@ -96,6 +96,14 @@ def test_configuration_in_any_encoding_selects_the_context(encoding: str, tmp_pa
     (tmp_path / ".docker/config.json").write_bytes(text.encode(encoding))
     assert find_endpoint({"HOME": str(tmp_path)}).host == "tcp://far:2375"
     assert find_config_warning({"HOME": str(tmp_path)}) is None
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_configuration_with_a_byte_order_mark_is_ignored_as_by_docker(encoding: str, tmp_path: Path) -> None:
+    (tmp_path / ".docker").mkdir(exist_ok=True)
+    (tmp_path / ".docker/config.json").write_text('{"currentContext": "far"}', encoding)
+    assert find_endpoint({"HOME": str(tmp_path)}).host is None
+    assert "without a byte-order mark" in str(find_config_warning({"HOME": str(tmp_path)}))
 
 
 @pytest.mark.parametrize("text", ["", "\n", "null", "{} trailing", '{"currentContext": null}'])

@@ -79,7 +79,7 @@ def test_a_password_with_hidden_bytes_is_kept_and_reported(file: str) -> None:
         == b"\xef\xbb\xbfs3cret"
     )
     (notice,) = reporter.notices
-    assert notice.startswith(f"password file {file} begins with a byte-order mark. Every byte counts")
+    assert notice.startswith(f"password file {file} has invisible characters")
     assert "s3cret" not in notice
     assert reporter.codes == [NoticeCode.PASSWORD_UNCLEAN]
 
@@ -105,7 +105,7 @@ def test_the_second_file_has_the_old_password(file: str, tmp_path: Path) -> None
     content = choose_password(make_launch_options(password_file=(new, file)), NO_VARIABLES, reporter)
     assert content is not None
     assert split_passwords(content) == (b"new\n", b"from file")
-    assert reporter.notices[0].startswith(f"password file {new} ends with empty lines")
+    assert reporter.notices[0].startswith(f"password file {new} has invisible characters")
     written = write(tmp_path / "router's", content)
     assert split_passwords(read_password_file(written)) == (b"new\n", b"from file")
     assert (
