@@ -40,7 +40,7 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
         self._select, selector.select = selector.select, self._select_or_skip
         super().__init__(selector)
         read_time = (lambda: self.epoch + self.time()) if moves_system_time else time.time
-        clock = SimpleNamespace(clock_gettime=lambda _: self._now, time=read_time)
+        clock = SimpleNamespace(clock_gettime=lambda _: self._now, time=read_time, sleep=time.sleep)
         monkeypatch.setattr("weave_cli.base.clock.time", clock)
         #: Added to the steady clock to get the system time.
         self.epoch = time.time() - self.time()

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator, Sequence, Set
 from contextlib import suppress
 from typing import Final
 
 from weave_cli.attach.address_fixes import advise_on_replacement
-from weave_cli.base.clock import read_steady
+from weave_cli.base.clock import poll
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.fixes import Fix
@@ -160,21 +159,21 @@ def _advise(client: Docker, api: RouterClient, used: UsedAddress) -> Fix:
 
 def _read_local_problems(api: RouterClient, network: str) -> list[NetworkProblem]:
     """Wait for the plugin's view of a shared network: this host may only just have learned of a change."""
-    deadline = read_steady() + _CLAIM_TIMEOUT_S
     with suppress(RouterError):  # not a shared network
-        while network and (hosts := api.send(list_host_copies(network, is_local=True))):
-            if hosts[0]["state"] != CopyState.PENDING or read_steady() > deadline:
-                return [to_problem(network, hosts[0], is_local=True)]
-            time.sleep(_POLL_S)
+        for _ in poll(_CLAIM_TIMEOUT_S, _POLL_S):
+            hosts = api.send(list_host_copies(network, is_local=True)) if network else []
+            if not hosts or hosts[0]["state"] != CopyState.PENDING:
+                break
+        return [to_problem(network, host, is_local=True) for host in hosts[:1]]
     return []
 
 
 def _wait_for_claims(api: RouterClient, addresses: Set[int], reporter: Reporter) -> Set[int]:
     """Return the addresses whose claims are still pending at the timeout."""
-    deadline = read_steady() + _CLAIM_TIMEOUT_S
-    while (pending := _list_pending(api) & addresses) and read_steady() < deadline:
+    for _ in poll(_CLAIM_TIMEOUT_S, _POLL_S):
+        if not (pending := _list_pending(api) & addresses):
+            break
         reporter.progress("waiting for other hosts to confirm container addresses")
-        time.sleep(_POLL_S)
     return pending
 
 

@@ -5,12 +5,11 @@ The user's shell evaluates the result, so the socket must belong to root, and in
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.base.clock import read_steady
+from weave_cli.base.clock import poll
 from weave_cli.base.docker_endpoint import may_lead_to
 from weave_cli.base.errors import DockerError, UsageError
 from weave_cli.base.host_files import on_host
@@ -37,9 +36,9 @@ def find_proxy() -> tuple[str, ...] | None:
 
 def wait_for_proxy(settings: Settings) -> tuple[str, ...] | None:
     """Like `find_proxy`, but waits for a proxy that has just started, as after Docker's start."""
-    deadline = read_steady() + _START_TIMEOUT_S
-    while not (addresses := find_proxy()) and read_steady() < deadline and _is_starting(settings):
-        time.sleep(_POLL_S)
+    for _ in poll(_START_TIMEOUT_S, _POLL_S):
+        if (addresses := find_proxy()) or not _is_starting(settings):
+            break
     return addresses
 
 

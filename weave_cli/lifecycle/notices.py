@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Final
 
-from weave_cli.base.clock import read_steady
+from weave_cli.base.clock import poll
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError
 from weave_cli.base.plan import PlannedAction
@@ -159,13 +159,12 @@ def watching_connections(session: Session, state: HostState, goal: Goal) -> Iter
         return
     session.reporter.progress("waiting for the other hosts")
     address = goal.config.router_settings(session.settings).http_address
-    deadline = read_steady() + _RECONNECT_S
-    while not any(map(find_peer, connections := _read_connections(address))):
-        if read_steady() >= deadline:
-            warning = _explain_cut_off(old, changed, connections, state.config, goal.config)
-            session.reporter.notice(warning, NoticeCode.NOT_CONNECTED)
+    for _ in poll(_RECONNECT_S, _POLL_S, sleep=session.host.sleep):
+        connections = _read_connections(address)
+        if any(map(find_peer, connections)):
             return
-        session.host.sleep(_POLL_S)
+    warning = _explain_cut_off(old, changed, connections, state.config, goal.config)
+    session.reporter.notice(warning, NoticeCode.NOT_CONNECTED)
 
 
 def _read_connections(http_address: str) -> list[LocalConnection]:

@@ -6,7 +6,7 @@ from collections.abc import Collection
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.base.clock import read_steady
+from weave_cli.base.clock import poll
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError, RouterError
 from weave_cli.deploy.config.host_config import HostConfig, read_config
@@ -27,15 +27,13 @@ def wait_for_networks(session: Session, launched: Collection[Component]) -> None
         return
     settings = (read_config() or HostConfig()).router_settings(session.settings)
     api = RouterClient(settings.http_address, timeout_s=CHANGE_TIMEOUT_S)
-    deadline = read_steady() + _LIMIT_S
     with suppress(DockerError, RouterError):  # the launch has succeeded, and a plugin may run alone
-        while name := _find_pending(session, api):
-            if read_steady() >= deadline:
-                warning = f"WARNING: network {name} is not ready on this host yet. See 'weave doctor'."
-                session.reporter.notice(warning, NoticeCode.NOT_APPLIED)
+        for _ in poll(_LIMIT_S, _POLL_S, sleep=session.host.sleep):
+            if not (name := _find_pending(session, api)):
                 return
             session.reporter.progress("waiting for the shared networks")
-            session.host.sleep(_POLL_S)
+        warning = f"WARNING: network {name} is not ready on this host yet. See 'weave doctor'."
+        session.reporter.notice(warning, NoticeCode.NOT_APPLIED)
 
 
 def _find_pending(session: Session, api: RouterClient) -> str | None:

@@ -39,7 +39,7 @@ def test_containers_are_started_oldest_first_but_after_their_dependencies(mocker
 
 
 def test_an_interrupted_wait_names_the_locked_container(mocker):
-    mocker.patch.object(default_network, "time").sleep.side_effect = KeyboardInterrupt
+    mocker.patch("time.sleep", side_effect=KeyboardInterrupt)
     engine = FakeEngine()
     reporter = FakeReporter()
     engine.add("copied", is_running=False, member_of="removed")

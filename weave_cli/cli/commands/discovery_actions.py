@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
 from weave_cli.attach.records import map_shared_network_ids
-from weave_cli.base.clock import read_steady
+from weave_cli.base.clock import poll
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError, RouterError, UsageError
 from weave_cli.base.interrupts import FINISHED, uninterruptible
@@ -155,12 +154,13 @@ def _emit(networks: list[DiscoveryStatus], text: str) -> None:
 
 
 def _wait_until_ready(network: str, settings: Settings) -> DiscoveryStatus:
-    deadline = read_steady() + _READY_TIMEOUT_S
-    while status := _read_networks(settings).get(network):
-        if status["ready"] or read_steady() > deadline:
-            return status
-        time.sleep(_POLL_S)
-    raise RouterError(f"another command has disabled discovery for network {network}")
+    for _ in poll(_READY_TIMEOUT_S, _POLL_S):
+        networks = _read_networks(settings)
+        if network not in networks:
+            raise RouterError(f"another command has disabled discovery for network {network}")
+        if networks[network]["ready"]:
+            break
+    return networks[network]
 
 
 def _read_networks(settings: Settings) -> dict[str, DiscoveryStatus]:

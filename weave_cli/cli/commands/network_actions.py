@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.base.clock import read_steady
+from weave_cli.base.clock import poll, read_steady
 from weave_cli.base.docker_service import STOP_EFFECT
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError, RouterError, UsageError
@@ -263,13 +263,12 @@ def _read_networks() -> list[NetworkEntry]:
 
 
 def _wait_for_docker(docker: Docker, name: str, *, exists: bool) -> None:
-    deadline = read_steady() + _DOCKER_TIMEOUT_S
-    while exists != any(net.labels.get(SHARED_LABEL) == name for net in list_driver_networks(docker)):
-        if read_steady() > deadline:
-            raise DockerError(
-                f"network {name} was created in the mesh, but Docker on this host does not have it yet"
-                if exists
-                else f"network {name} was removed from the mesh, but Docker on this host still has it",
-                hint=explain_local_state(name) or f"See '{format_log_command(PLUGIN_CONTAINER)}'.",
-            )
-        time.sleep(_POLL_S)
+    for _ in poll(_DOCKER_TIMEOUT_S, _POLL_S):
+        if exists == any(net.labels.get(SHARED_LABEL) == name for net in list_driver_networks(docker)):
+            return
+    raise DockerError(
+        f"network {name} was created in the mesh, but Docker on this host does not have it yet"
+        if exists
+        else f"network {name} was removed from the mesh, but Docker on this host still has it",
+        hint=explain_local_state(name) or f"See '{format_log_command(PLUGIN_CONTAINER)}'.",
+    )

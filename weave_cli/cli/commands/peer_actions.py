@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from weave_cli.base.clock import read_steady
+from weave_cli.base.clock import poll
 from weave_cli.base.error_codes import Code, ExitStatus, NoticeCode
 from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.escaping import redact_passwords
@@ -52,15 +51,15 @@ def connect(*, replace: bool, peers: tuple[str, ...]) -> None:
 
 
 def _add_targets(peers: tuple[str, ...], *, replace: bool) -> None:
-    deadline = read_steady() + _HOSTS_FILE_TIMEOUT_S
-    while True:
+    for _ in poll(_HOSTS_FILE_TIMEOUT_S, _POLL_S):
         try:
             return call_router(lambda api: api.connect(peers, replace=replace), read_settings())
         except RequestRefusedError as error:
-            if read_steady() > deadline or not _is_waiting_for_hosts_file(peers):
-                error.hint = _advise_on_syntax(peers) or error.hint
-                raise
-        time.sleep(_POLL_S)
+            refusal = error
+        if not _is_waiting_for_hosts_file(peers):
+            break
+    refusal.hint = _advise_on_syntax(peers) or refusal.hint
+    raise refusal
 
 
 def _advise_on_syntax(peers: Sequence[str]) -> str | None:

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
 from weave_cli.attach.router_restore import registering_addresses
-from weave_cli.base.clock import read_steady
+from weave_cli.base.clock import poll
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError
 from weave_cli.base.reporter import Reporter
@@ -71,11 +70,10 @@ def _has_joined(api: RouterClient, *, needs_ring: bool) -> bool:
 
 
 def _wait(condition: Callable[[], bool], timeout_s: float, failure: str) -> None:
-    deadline = read_steady() + timeout_s
-    while not condition():
-        if read_steady() > deadline:
-            raise RouterError(
-                f"after {timeout_s:.0f} s, {failure}",
-                hint="See 'weave status connections'. To add a host, run 'weave connect HOST'.",
-            )
-        time.sleep(_POLL_S)
+    for _ in poll(timeout_s, _POLL_S):
+        if condition():
+            return
+    raise RouterError(
+        f"after {timeout_s:.0f} s, {failure}",
+        hint="See 'weave status connections'. To add a host, run 'weave connect HOST'.",
+    )

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.base.clock import read_steady
+from weave_cli.base.clock import poll
 from weave_cli.base.errors import RouterError, WeaveError
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
@@ -65,10 +64,10 @@ def confirm_upstream(settings: Settings, servers: Sequence[str], reporter: Repor
 
 def _wait_for_upstream(settings: Settings, servers: Sequence[str]) -> bool:
     router = RouterClient(settings.http_address)
-    deadline = read_steady() + _ADOPTION_LIMIT_S
     with suppress(RouterError):  # it is not running
-        while (dns := router.read_report().get("DNS")) and list(dns["Upstream"]) != list(servers):
-            if read_steady() >= deadline:
-                return False
-            time.sleep(_POLL_INTERVAL_S)
+        for _ in poll(_ADOPTION_LIMIT_S, _POLL_INTERVAL_S):
+            dns = router.read_report().get("DNS")
+            if not dns or list(dns["Upstream"]) == list(servers):
+                return True
+        return False
     return True

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import re
 import sys
-import time
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.base.clock import read_steady
+from weave_cli.base.clock import poll
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.escaping import escape_line
@@ -152,13 +151,12 @@ def _print_plan(plan: RevocationPlan) -> None:
 
 
 def _wait_until_reclaimed(settings: Settings, plan: RevocationPlan) -> bool:
-    deadline = read_steady() + _RECLAIM_S
-    while True:
+    for _ in poll(_RECLAIM_S, _POLL_S):
         report = read_report(settings)
         entries = (report["IPAM"]["Entries"] or ()) if "IPAM" in report else ()
         owners = {entry["Peer"] for entry in entries}
         if plan["peer"] not in owners:
             return True
-        if plan["awaited"] or read_steady() > deadline:
-            return False
-        time.sleep(_POLL_S)
+        if plan["awaited"]:
+            break
+    return False

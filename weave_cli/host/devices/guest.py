@@ -7,12 +7,11 @@ from __future__ import annotations
 
 import errno
 import hashlib
-import time
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.base.clock import read_steady
+from weave_cli.base.clock import poll
 from weave_cli.base.names import GUEST_LINK, GUEST_LINK_PREFIX, HOST_LINK_PREFIX, READY_SYSCTL, make_local_mac
 from weave_cli.host.devices.arp import announce
 from weave_cli.host.devices.bindings import list_bindings, parse_alias, record_bindings
@@ -200,12 +199,12 @@ def _record_bindings(pid: int) -> None:
 
 def _wait_for_carrier(name: str) -> None:
     """Wait until the kernel has noticed that both ends are up. It drops frames until then."""
-    deadline = read_steady() + _CARRIER_LIMIT_S
-    while (link := find_link(name)) is not None and read_steady() < deadline:
+    for _ in poll(_CARRIER_LIMIT_S, _CARRIER_POLL_S):
+        if (link := find_link(name)) is None:
+            return
         port_state = link.get_port_option(PortOption.STATE)
         if link.has_carrier and port_state in (None, _FORWARDING):
             return
-        time.sleep(_CARRIER_POLL_S)
 
 
 def _ensure_multicast_route() -> None:

@@ -11,11 +11,10 @@ import errno
 import fcntl
 import os
 import struct
-import time
 from pathlib import Path
 from typing import Final
 
-from weave_cli.base.clock import read_steady
+from weave_cli.base.clock import poll
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.names import BRIDGE, TAP_DEVICE, TUN_CONTROL
@@ -87,16 +86,15 @@ def ensure_tap_port(
 
 def _attach(descriptor: int, request: bytes) -> None:
     """Attach to the device, and wait if a dying process still has it open."""
-    deadline = read_steady() + _BUSY_TIMEOUT_S
-    while True:
+    for _ in poll(_BUSY_TIMEOUT_S, _POLL_S):
         try:
             fcntl.ioctl(descriptor, _TUNSETIFF, request)
         except OSError as error:
-            if error.errno != errno.EBUSY or read_steady() > deadline:
+            if error.errno != errno.EBUSY:
                 raise
-            time.sleep(_POLL_S)
         else:
             return
+    raise OSError(errno.EBUSY, os.strerror(errno.EBUSY))
 
 
 def _open_hint(control: str, error: OSError) -> str | None:

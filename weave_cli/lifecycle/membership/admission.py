@@ -9,7 +9,7 @@ from contextlib import suppress
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Final
 
-from weave_cli.base.clock import read_steady
+from weave_cli.base.clock import poll, read_steady
 from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import RouterError, WeaveError
@@ -47,47 +47,46 @@ class _State(Enum):
 def wait_for_inviter(api: RouterClient, inviter: str, reporter: Reporter) -> None:
     """Wait until the router of a host that joins is connected. Raises RouterError."""
     reporter.progress(f"waiting for {inviter}")
-    deadline = read_steady() + _JOIN_S
-    while reason := find_missing(report := api.read_report(), [peer := resolve(inviter, 0)]).get(inviter):
-        is_late = read_steady() >= deadline
-        _check_failures(api, [*map(find_failure, report["Router"]["Connections"])], is_late=is_late)
-        if is_late:
-            hint = "Check its TCP and UDP ports with 'weave doctor' there, then repeat this command."
-            raise RouterError(
-                f"cannot connect to the inviter at {inviter}: {reason}",
-                hint=_advise_on_udp(peer.port, "the inviter", "this host") if reason == NO_UDP else hint,
-                code=Code.JOIN_FAILED,
-            )
-        time.sleep(_POLL_S)
+    for _ in poll(_JOIN_S, _POLL_S):
+        report = api.read_report()
+        peer = resolve(inviter, 0)
+        if not (reason := find_missing(report, [peer]).get(inviter)):
+            return
+        failures = [*map(find_failure, report["Router"]["Connections"])]
+        _check_rings(api, failures)
+    _check_name(failures)
+    hint = "Check its TCP and UDP ports with 'weave doctor' there, then repeat this command."
+    raise RouterError(
+        f"cannot connect to the inviter at {inviter}: {reason}",
+        hint=_advise_on_udp(peer.port, "the inviter", "this host") if reason == NO_UDP else hint,
+        code=Code.JOIN_FAILED,
+    )
 
 
 def wait_until_dialled(api: RouterClient, inviter: str, reporter: Reporter) -> None:
     """Wait until the inviter with this peer name has connected to the router. Raises RouterError."""
     reporter.progress("waiting for the inviter to connect to the router")
-    deadline = read_steady() + _JOIN_S
-    while True:
+    for _ in poll(_JOIN_S, _POLL_S):
         router = api.read_report()["Router"]
         connection = find_live_connections(router).get(inviter)
         if connection and connection["State"] == "established":
             return
-        is_late = read_steady() >= deadline
-        _check_failures(api, [*map(find_refusal, router.get("RefusedHosts", ()))], is_late=is_late)
-        if is_late and router.get("NameConflicts"):
-            raise describe_clone("a member")
-        if is_late and connection:
-            raise RouterError(
-                f"the inviter cannot connect to this host: {NO_UDP}",
-                hint=_advise_on_udp(router["Port"], "this host", "the inviter"),
-                code=Code.JOIN_FAILED,
-            )
-        if is_late:
-            raise RouterError(
-                "the inviter accepted the token, but the routers did not connect",
-                hint=f"{advise_on_open_ports(router['Port'])}\n"
-                "If they are open, run 'weave doctor' on the inviter.",
-                code=Code.JOIN_FAILED,
-            )
-        time.sleep(_POLL_S)
+        failures = [*map(find_refusal, router.get("RefusedHosts", ()))]
+        _check_rings(api, failures)
+    _check_name(failures)
+    if router.get("NameConflicts"):
+        raise describe_clone("a member")
+    if connection:
+        raise RouterError(
+            f"the inviter cannot connect to this host: {NO_UDP}",
+            hint=_advise_on_udp(router["Port"], "this host", "the inviter"),
+            code=Code.JOIN_FAILED,
+        )
+    raise RouterError(
+        "the inviter accepted the token, but the routers did not connect",
+        hint=f"{advise_on_open_ports(router['Port'])}\nIf they are open, run 'weave doctor' on the inviter.",
+        code=Code.JOIN_FAILED,
+    )
 
 
 def _advise_on_udp(port: int, listener: str, dialler: str) -> str:
@@ -97,15 +96,19 @@ def _advise_on_udp(port: int, listener: str, dialler: str) -> str:
     )
 
 
-def _check_failures(api: RouterClient, failures: Sequence[Failure], *, is_late: bool) -> None:
-    """Raise RouterError if the mesh refuses this host for a reason that needs the user's action."""
+def _check_rings(api: RouterClient, failures: Sequence[Failure]) -> None:
+    """Raise RouterError if the mesh refuses this host because it has another ring."""
     if any(failure.code in _OTHER_RING and not failure.is_merging for failure in failures):
         raise RouterError(
             "this host has allocated addresses on its own or in another mesh, so it cannot join",
             hint=f"{RESET_COST} To join, run {advise_on_joining(_read_list(api))}.",
             code=Code.JOIN_FAILED,
         )
-    if is_late and any(failure.code is FailureCode.NAME_CONFLICT for failure in failures):
+
+
+def _check_name(failures: Sequence[Failure]) -> None:
+    """Raise RouterError if a member has this host's peer name."""
+    if any(failure.code is FailureCode.NAME_CONFLICT for failure in failures):
         raise describe_clone("a member")
 
 

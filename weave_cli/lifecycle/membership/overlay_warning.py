@@ -5,11 +5,10 @@ A connection is established at each end when that end's heartbeats arrive, so th
 
 from __future__ import annotations
 
-import time
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.base.clock import read_steady
+from weave_cli.base.clock import poll
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError
 from weave_cli.base.host_port import host_of
@@ -25,13 +24,11 @@ _POLL_S: Final = 0.05
 
 def warn_without_overlay(api: RouterClient, reporter: Reporter) -> None:
     """Return as soon as one connection works in both directions, or if there is no connection."""
-    deadline = read_steady() + _WAIT_S
     with suppress(RouterError):  # the join has succeeded, with or without this warning
-        while warning := describe_missing_overlay(api.read_report()["Router"]):
-            if read_steady() >= deadline:
-                reporter.notice(warning, NoticeCode.NO_OVERLAY)
+        for _ in poll(_WAIT_S, _POLL_S):
+            if not (warning := describe_missing_overlay(api.read_report()["Router"])):
                 return
-            time.sleep(_POLL_S)
+        reporter.notice(warning, NoticeCode.NO_OVERLAY)
 
 
 def describe_missing_overlay(router: Router) -> str:

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import time
 from typing import Final
 
 from weave_cli.attach.bridge import warn_about_ipv6_filter
 from weave_cli.base.busy_containers import collect_busy
-from weave_cli.base.clock import read_steady
+from weave_cli.base.clock import poll
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.escaping import quote_word
 from weave_cli.base.fixes import decide
@@ -88,11 +87,10 @@ def _create(client: Docker, name: str, spec: NetworkSpec, reporter: Reporter) ->
 
 def _reconnect_all(client: Docker, network: str, reporter: Reporter) -> None:
     """Also wait for busy containers, because the plugin would not look at them until its next start."""
-    deadline = read_steady() + _LOCK_LIMIT_S
     tried: set[str] = set()
     busy: dict[str, str] = {}
     try:
-        while True:
+        for _ in poll(_LOCK_LIMIT_S, _POLL_S):
             with collect_busy() as skipped:
                 found = [entry for entry in list_disconnected(client, network) if entry.id not in tried]
             busy = skipped
@@ -100,10 +98,9 @@ def _reconnect_all(client: Docker, network: str, reporter: Reporter) -> None:
             for outcome, message in restore_containers(client, network, found):
                 if outcome is Outcome.FAILED:
                     reporter.notice(f"WARNING: {message}")
-            if not busy or read_steady() > deadline:
+            if not busy:
                 break
             reporter.progress(f"waiting for Docker to unlock {', '.join(busy.values())}")
-            time.sleep(_POLL_S)
     finally:  # a user who interrupts the wait needs the remedy too
         for name in busy.values():
             reporter.notice(
