@@ -2,7 +2,7 @@
 
 Docker writes the line after Join, then calls EndpointOperInfo, and only then starts the container's program.
 Meanwhile it holds the container's lock and cannot be asked for the file, so the file is found by its content.
-See docs/internals/docker.md.
+Only on these engines can the plugin's container write to Docker's directory of containers.
 
 The IPAM driver cannot prevent the prefix: Docker parses every form of an IPv4 address into 16 bytes.
 """

@@ -90,7 +90,9 @@ class PluginRegistrar(Registrar):
         self._are_services_due = False
         self._services_expire_at = float("-inf")
         self._without_service: set[str] = set()
-        """The containers whose events have shown no labels of Compose. A network's events have no labels."""
+        """The containers whose events have shown no labels of Compose. A network's events have no labels.
+
+        An entry ends with its container, or with the subscription to Docker's events."""
         for container, address, fqdn in journal.list_names():
             self._names[container] = {*self._names.get(container, ()), DnsName(container, address, fqdn)}
 

@@ -2,6 +2,11 @@
 
 Docker moves the guest end into the container, and back to the host before it deletes the endpoint. Netlink
 calls block, so they run in a thread; one is enough, because the kernel serializes them anyway.
+
+A move takes the kernel 13 to 20 ms. An alternative interface name would avoid the move back, but is not safe:
+Linux before 6.1.60 loses such names, statistics are zero after `docker network disconnect`, and Docker 28.0
+to 29.6 may panic. Creating the interface in the container's namespace would save a move too, but needs
+SYS_ADMIN, and engines before 28 call the plugin before that namespace exists.
 """
 
 from __future__ import annotations

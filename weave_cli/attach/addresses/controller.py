@@ -78,7 +78,9 @@ class AddressController:
         self._usage = _Watch(ReadUsage, self._on_usage, self._calls, timing.interval_s)
         self._wake_at = now
         self._foreign: set[str] = set()
-        """The containers that were on none of our networks when last observed. Most events skip them."""
+        """The containers that were on none of our networks when last observed. Most events skip them.
+
+        Each complete comparison replaces the set."""
         self._removed: set[str] = set()
         """The containers that have not been observed since their removal."""
 

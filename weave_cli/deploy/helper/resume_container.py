@@ -4,6 +4,9 @@
 run: the resumer. When it is started, it launches the stored configuration and removes itself. All other
 commands ignore it. It uses no volume, and Docker does not start it after a reboot.
 
+Keeping the stopped containers would not work: the router has no access to Docker, so it cannot start the
+others, and the volume `weavedb` would stay in use.
+
 If another build was stopped, it holds copies of its containers instead, passwords included, in a file that
 only root can read.
 """

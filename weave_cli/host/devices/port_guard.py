@@ -2,7 +2,8 @@
 
 A bridge delivers frames for link-local MAC addresses (01:80:c2:00:00:0x) to the IP stack of the ingress port,
 which bypasses the bridge's firewall rules and sysctls. With `group_fwd_mask` set on the port, it treats them
-as ordinary multicast. The mask also marks a port as guarded. See docs/internals/data-path.md.
+as ordinary multicast. The mask also marks a port as guarded. It needs no kernel module, and survives a reload
+of the firewall. Firewall rules would miss ARP, and LLDP frames pass none of the hooks of ebtables.
 
 Other hosts may lack this guard, so a `tc` filter drops link-local frames as they leave the bridge. VXLAN
 devices use forwarding entries instead, because a filter would add 2 % to every round trip. On veth ports, the

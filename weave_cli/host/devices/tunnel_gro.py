@@ -3,7 +3,8 @@
 WireGuard often delivers one packet at a time, and the kernel ends merging after each delivery. With a flush
 timeout, it waits for the next segment instead. The end of a message has the flag PSH, and does not wait.
 
-Any other segment waits for the timeout, or for the next clock tick while its peer keeps sending.
+Any other segment waits for the timeout, or for the next clock tick while its peer keeps sending. In return,
+64 kB cross the firewall, VXLAN and TCP as about five packets instead of 49.
 
 The router's container needs a mount from /sys for this setting, and would not start if Docker refused that.
 So an encrypted launch first tries the mount in another container. It does so even on an older kernel, because

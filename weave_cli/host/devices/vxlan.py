@@ -9,6 +9,9 @@ With a password and no trusted subnets, it sends only from the tunnel's address 
 it sends from the `--host` address, because peers learn the source and reply to it. A device sends to one
 address family, so hosts that are reached over IPv6 need a second one, with `local ::`. The tunnel carries
 IPv4, so with a password that applies only to hosts in trusted subnets.
+
+A user can bind a socket to the tunnel's address, so there the device sends from ports that only root can
+bind. Routing rules for each user would not be enough: a socket that is bound to the device needs no route.
 """
 
 from __future__ import annotations

@@ -6,6 +6,9 @@ IPsec policies before it hands a packet to the device, and no firewall tool remo
     ip xfrm policy add src TRUSTED proto udp dport PORT dir in action allow priority 2147476783
     ip xfrm policy add             proto udp dport PORT dir in action block priority 2147476784
 
+The policy is added before the device is created, and removed after it is deleted. A `tc` filter on the device
+would come too late: by then the kernel has learned the sender's address.
+
 Packets from the WireGuard device are exempt through its `disable_policy` sysctl. The host's own IPsec
 policies have lower numbers, and so take precedence. pyroute2 lacks this protocol; see linux/xfrm.h.
 """

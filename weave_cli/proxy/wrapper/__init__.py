@@ -1,4 +1,9 @@
-"""The entrypoint wrapper (wrapper.c), which delays a container's program until the container is attached."""
+"""The entrypoint wrapper (wrapper.c), which delays a container's program until the container is attached.
+
+Docker has no hook for that, and the image may hold nothing but one static program. Pausing the container
+would come too late. An OCI hook or runtime would need a change to Docker's configuration. With a network
+namespace that is created in advance, the published ports and host name would be those of another container.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,10 @@
 """Repeats the announcements of this host's addresses, so that none depends on a single packet.
 
-They are ordinary gratuitous ARP and neighbour advertisements, so the other hosts may run any release.
+Without an announcement, clients keep an address's old MAC address for up to 50 s. A replacement cannot take
+over its predecessor's MAC address instead, because a copy of the predecessor may have that in its settings.
+
+Announcements are gratuitous ARP and neighbour advertisements, so the other hosts may run any release. Gossip
+would be slower: after a stall, TCP may wait as long again.
 
 Several hosts may expose the same address, each as the gateway of its own containers. An announcement would
 take over the other hosts' containers, so an address of the bridge is announced only if no host answers a

@@ -81,7 +81,7 @@ class AddressRoutes:
             cidr,
             is_in_use=read_flag(form, "noErrorOnUnknown"),
             is_container=read_flag(form, "check-alive"),
-            is_local_only=read_flag(form, "local-only"),
+            is_local_only=read_flag(form, "local-only"),  # fail if it is in another peer's share
         )
         return web.Response(status=204) if claimed else text_response(CANCELLED)
 
@@ -90,6 +90,7 @@ class AddressRoutes:
         return web.Response(status=204)
 
     async def delete(self, request: web.Request) -> web.Response:
+        """Release an owner's addresses. With `reuse-last`, all other free ones are allocated first."""
         self._addresses.delete(request.match_info["id"], reuse_last=read_flag(request.query, "reuse-last"))
         return web.Response(status=204)
 

@@ -74,6 +74,10 @@ class NameRoutes:
         return text_response(format_compact(records or None) + "\n")
 
     async def add(self, request: web.Request) -> web.Response:
+        """Add a name. Unless it is kept, the flag `hostname` prefers it in reverse lookups.
+
+        `local-subnet` is the CIDR of a network that exists only on this host. Other hosts get no such name.
+        """
         address = parse_any_address(request.match_info["ip"])
         form = await read_form(request)
         fqdn = form.get("fqdn", "")
@@ -96,6 +100,7 @@ class NameRoutes:
         return web.Response(status=204)
 
     async def remove(self, request: web.Request) -> web.Response:
+        """Remove names. With the flag `must-store`, fail if the removal cannot be stored."""
         address = parse_any_address(request.match_info["ip"]) if "ip" in request.match_info else None
         form = await read_form(request)
         fqdn = _absolute(form["fqdn"]) if form.get("fqdn") else None
@@ -106,7 +111,10 @@ class NameRoutes:
         return web.Response(status=204)
 
     async def containers(self, request: web.Request) -> web.Response:
-        """List the records of this host's containers. Sidecars (`--net=container:NAME`) have no endpoints."""
+        """List the records of this host's containers. Sidecars (`--net=container:NAME`) have no endpoints.
+
+        The flag `former` adds the records that a restarted router still serves from its previous run.
+        """
         with_former = read_flag(await read_form(request), "former")
         records = (*self._names.list_containers(with_former=with_former), *self._discovery.list_sidecars())
         return text_response(json.dumps([*map(format_record, records)]) + "\n")

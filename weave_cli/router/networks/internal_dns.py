@@ -1,7 +1,15 @@
 """The address of weaveDNS inside an isolated network, for containers that cannot reach the host. No I/O.
 
 It is the first address of the subnet, which no container gets. This module turns frames into queries, and
-responses into frames. It speaks only ARP, and UDP and TCP on port 53. See docs/internals/data-path.md.
+responses into frames. It speaks only ARP, and UDP and TCP on port 53. Linux before 5.14 treats that address
+as a broadcast address.
+
+The frames pass through a packet socket on the bridge, so the host needs no address or firewall rule there.
+Only this host's containers get a response, so all hosts can use the same address. The bridge decides which
+names are visible, because a container can forge its source address.
+
+A route to weaveDNS's usual address would not do: in a container that is also on another network, it would win
+over the default route, and cut the container off from public names and from the host.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Dials again beside a silent or delayed connection (docs/internals/reachability.md).
+"""Dials again beside a silent or delayed connection.
 
 A NAT that has lost its mappings may drop the connection's packets without a reset, so that both ends would
 wait for their timeout. After a short stall, the old connection first gets time to recover, because replacing

@@ -2,6 +2,9 @@
 
 A flow gets a filter only while the bridge has both addresses, one on a VXLAN device and the other on a
 container's port, and loses it when either address, either port or the bridge changes.
+
+With a filter for each address instead, all ports would share one filter block, to which `tc` cannot add a
+filter for a single port.
 """
 
 from __future__ import annotations
