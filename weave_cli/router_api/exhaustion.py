@@ -7,6 +7,7 @@ from typing import Final
 
 from weave_cli.base.errors import RouterError
 from weave_cli.base.json_values import Json, JsonError
+from weave_cli.base.plurals import abbreviate
 from weave_cli.net.addresses import Cidr
 from weave_cli.router_api.endpoints import Call
 from weave_cli.router_api.responses import Response, read_json
@@ -32,9 +33,7 @@ def describe_exhaustion(*, is_ip_range: bool = False) -> str:
 
 def describe_unreachable_owners(hosts: Sequence[str]) -> str:
     """The cause and the remedy. hosts: at least one, with the most free addresses first."""
-    names = ", ".join(hosts[:_MAX_NAMED])
-    if len(hosts) > _MAX_NAMED:
-        names += f" and {len(hosts) - _MAX_NAMED} more"
+    names = abbreviate(hosts, _MAX_NAMED)
     return (
         f"this host has no free address there, and cannot reach {names} to get more;"
         f" remove a container from that network, or {describe_remedy(hosts[0])}"

@@ -12,6 +12,7 @@ from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.plan import PlannedAction
+from weave_cli.base.plurals import format_count
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.framework.output_options import get_output, print_dry_run
 from weave_cli.cli.members.sole_services import report_sole_services
@@ -72,7 +73,7 @@ def _emit(invitations: list[members.InvitationData], text: str) -> None:
 
 
 def _count(number: int, noun: str) -> str:
-    return f"one {noun}" if number == 1 else f"{number} {noun}s"
+    return f"one {noun}" if number == 1 else format_count(number, noun)
 
 
 def list_invitations() -> None:

@@ -8,6 +8,7 @@ from typing import Final
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
+from weave_cli.base.plurals import inflect
 from weave_cli.host.system.modules import make_modules_hint
 
 _EXTENSION: Final = re.compile(
@@ -34,7 +35,7 @@ class MissingModulesError(HostError):
     def __init__(self, modules: Sequence[str]) -> None:
         self.modules = modules
         hint = make_modules_hint(modules)
-        noun = "module" if len(modules) == 1 else "modules"
+        noun = inflect(len(modules), "module")
         super().__init__(f"the firewall rules need the kernel {noun} {', '.join(modules)}", hint=hint)
 
 

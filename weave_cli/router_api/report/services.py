@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from weave_cli.base.names import EXTERN_OWNER
+from weave_cli.base.plurals import abbreviate
 from weave_cli.router_api.container_records import Health
 from weave_cli.router_api.report.dns import Dns, Key, NamedAddress, list_live_names, map_named_addresses
 from weave_cli.router_api.report.host_states import Host, HostState, natural_key
@@ -150,9 +151,4 @@ def describe_losses(report: Report, others: Sequence[Host]) -> list[str]:
         return []
     sole = map_sole_services(list_services(report, others))
     lost = (host for host in others if host.key in unreachable and sole[host.key])
-    return [f"lost with {host.label}: {_abbreviate(sole[host.key])}" for host in lost]
-
-
-def _abbreviate(labels: Sequence[str]) -> str:
-    rest = len(labels) - _MAX_NAMED
-    return ", ".join(labels[:_MAX_NAMED]) + (f" and {rest} more" if rest > 0 else "")
+    return [f"lost with {host.label}: {abbreviate(sole[host.key], _MAX_NAMED)}" for host in lost]

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 from weave_cli.base.daemon_changes import CHANGE_IN_PROGRESS
 from weave_cli.base.fixes import Safe, paste
+from weave_cli.base.plurals import abbreviate
 from weave_cli.net.join_advice import describe_revocation
 from weave_cli.router_api.report.address_conflicts import (
     describe_duplicate_with_fix,
@@ -182,10 +183,7 @@ def describe_versions(report: Report) -> str:
         hosts[version].append(nicknames.get(name) or name)
     if not hosts:
         return ""
-    others = "; ".join(f"{version} on {_abbreviate(sorted(hosts[version]))}" for version in sorted(hosts))
+    others = "; ".join(
+        f"{version} on {abbreviate(sorted(hosts[version]), _MAX_NAMED_HOSTS)}" for version in sorted(hosts)
+    )
     return f"hosts run different versions: {report['Version']} here; {others}"
-
-
-def _abbreviate(names: list[str]) -> str:
-    rest = len(names) - _MAX_NAMED_HOSTS
-    return ", ".join(names[:_MAX_NAMED_HOSTS]) + (f" and {rest} more" if rest > 0 else "")

@@ -10,6 +10,7 @@ from typing import Final
 from weave_cli.base.docker_service import advise_on_docker_restart
 from weave_cli.base.fixes import Safe, advise, decide, paste
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
+from weave_cli.base.plurals import abbreviate
 from weave_cli.cli.doctor import firewall_fixes as fixes
 from weave_cli.cli.doctor.checks.firewall_ports import (
     check_mesh_ports,
@@ -137,7 +138,7 @@ def _check_weave_rules(state: FirewallState) -> Iterator[Finding]:
     if are_all_jumps and moves_a_rule:
         yield _report_rule_order(state)
         return
-    shown = "; ".join(missing[:3]) + (f"; and {len(missing) - 3} more" if len(missing) > 3 else "")
+    shown = abbreviate(missing, 3, separator="; ", before_rest="; ")
     yield failure(
         "firewall.rules",
         f"weave's rules are incomplete; needed: {shown}",

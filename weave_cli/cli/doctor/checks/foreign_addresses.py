@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 from weave_cli.base.escaping import quote_argument
 from weave_cli.base.fixes import Fix, decide
 from weave_cli.base.names import BRIDGE
+from weave_cli.base.plurals import abbreviate
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, note, warning
 from weave_cli.host.netlink.links import Link, dump_addresses, list_links
@@ -47,9 +48,7 @@ def check_foreign_addresses(context: CheckContext) -> Iterator[Finding]:
     clients = list(list_dhcp_clients("vethw" if has_own_veth else "veth"))
     problems = [f"{client.service} is not configured to ignore weave's devices" for client in clients]
     if entries:
-        shown = ", ".join(map(str, entries[:_MAX_SHOWN]))
-        rest = f" and {len(entries) - _MAX_SHOWN} more" if entries[_MAX_SHOWN:] else ""
-        problems.append(f"another program has added {shown}{rest}")
+        problems.append(f"another program has added {abbreviate(entries, _MAX_SHOWN)}")
     if problems:
         fix = _format_fix(clients, _list_removals(entries, ports))
         report = note if all(entry.is_harmless for entry in entries) else warning

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from weave_cli.base.fixes import Safe, advise, decide, paste
+from weave_cli.base.plurals import inflect
 from weave_cli.cli.doctor.findings import Finding, note, ok, warning
 from weave_cli.router_api.report.ipam import Reserve, RingState, find_ring_state
 from weave_cli.router_api.report.reports import Report
@@ -55,6 +56,6 @@ def check_reserves(report: Report) -> Iterator[Finding]:
 
 
 def _describe(reserves: Sequence[Reserve]) -> str:
-    noun = "network" if len(reserves) == 1 else "networks"
+    noun = inflect(len(reserves), "network")
     names = ", ".join(reserve["Network"] for reserve in reserves)
     return f"this host has no addresses in reserve on {noun} {names}"

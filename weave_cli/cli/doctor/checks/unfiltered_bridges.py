@@ -12,6 +12,7 @@ from weave_cli.base.errors import DockerError, HostError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.fixes import advise, decide
 from weave_cli.base.names import MODULES_FILE, PLUGIN_DRIVERS
+from weave_cli.base.plurals import abbreviate
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, note
 from weave_cli.engine.attachments import list_driver_networks
@@ -43,10 +44,10 @@ def check_unfiltered_bridges(context: CheckContext) -> Iterator[Finding]:
         yield note(_CODE, f"could not look for rules that have no effect between containers: {error.message}")
         return
     if rules:
-        more = f", and {len(rules) - 1} more" if len(rules) > 1 else ""
+        shown = abbreviate([escape_line(rule) for rule in rules], 1, before_rest=", ")
         yield note(
             _CODE,
-            f"a firewall rule has no effect between containers: {escape_line(rules[0])}{more}",
+            f"a firewall rule has no effect between containers: {shown}",
             why="this host does not filter traffic within bridges, so the rule sees only routed packets",
             fix=advise("move the rule to an nftables table of the family bridge")
             + decide(_FILTERING_COST, _advise_filtering(), when="To filter all bridges instead")
