@@ -19,7 +19,7 @@ from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host
-from weave_cli.base.host_text import read_host_text
+from weave_cli.base.processes import list_processes, read_name
 from weave_cli.base.reporter import Reporter
 
 _PATH: Final = Path("/run/weave.lock")
@@ -123,8 +123,8 @@ _PROGRAM: Final = "weave"
 
 def find_holder(path: Path, offset: int | None) -> str | None:
     """Describe the lock's holder, like `'weave attach' (pid 4711)`. `offset` is None for the host lock."""
-    for process in Path("/proc").iterdir():
-        if process.name.isdigit() and process.name != str(os.getpid()):
+    for process in list_processes():
+        if process.name != str(os.getpid()):
             # The process may exit, or belong to another user.
             with suppress(OSError):
                 if any(_is_matching_lock(line, offset) for line in _list_locks(process, path)):
@@ -157,7 +157,7 @@ def _command_name(process: Path) -> str:
     argv = (process / "cmdline").read_text(errors="replace").split("\0")
     position = next((index for index, argument in enumerate(argv) if Path(argument).name == _PROGRAM), None)
     if position is None:
-        name = read_host_text(process / "comm").strip()
+        name = read_name(process)
         return f"{name} -m {argv[2]}" if name.startswith("python") and argv[1:2] == ["-m"] else name
     command = next(
         (argument for argument in argv[position + 1 :] if argument and not argument.startswith("-")), ""

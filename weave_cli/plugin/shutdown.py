@@ -16,17 +16,15 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-import os
 import socket
-import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from weave_cli.base.errors import DockerError, StoreError
-from weave_cli.base.host_text import read_host_text
 from weave_cli.base.names import HOST_LINK_PREFIX, HOST_PROC_MOUNT, guest_link, host_link
+from weave_cli.base.processes import list_processes, read_age, read_name
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.tasks import in_thread
 from weave_cli.engine.async_client import AsyncDockerClient
@@ -96,14 +94,10 @@ async def has_docker_started(within_s: float, *, processes: str = HOST_PROC_MOUN
 
 def read_docker_ages(processes: str) -> Iterator[float]:
     """Seconds since the start of each dockerd."""
-    now_s = time.clock_gettime(time.CLOCK_BOOTTIME)
-    ticks_per_s = os.sysconf("SC_CLK_TCK")
-    for path in Path(processes).glob("[0-9]*"):
+    for process in list_processes(Path(processes)):
         with suppress(OSError):  # it has ended
-            # proc(5): field 2 is the name in parentheses, field 22 the start time.
-            name, _, rest = read_host_text(path / "stat").partition("(")[2].rpartition(")")
-            if name == _DOCKER:
-                yield now_s - int(rest.split()[19]) / ticks_per_s
+            if read_name(process) == _DOCKER:
+                yield read_age(process)
 
 
 async def drain_endpoints(

@@ -47,8 +47,10 @@ def test_recently_started_docker_is_recognized(tmp_path: Path) -> None:
     try:
         recent.symlink_to(f"/proc/{started.pid}")
         assert is_new(recent.parent)
+        (old / "comm").write_text("dockerd\n")
         (old / "stat").write_text(f"7 (dockerd) S {'0 ' * 40}")
         assert not is_new(old.parent)
+        (old / "comm").write_text("other\n")
         (old / "stat").write_text((recent / "stat").read_text().replace("(dockerd)", "(other)"))
         assert not is_new(old.parent)
         assert not is_new(tmp_path / "none")

@@ -13,6 +13,7 @@ from functools import partial
 from typing import NamedTuple
 
 from weave_cli.base.host_text import read_rows
+from weave_cli.base.processes import list_processes
 from weave_cli.host.devices.port_mtus import list_guests
 from weave_cli.host.netlink.interfaces import read_mtu, set_mtu
 from weave_cli.host.netlink.links import Link
@@ -101,9 +102,10 @@ def _map_namespaces() -> dict[int, int]:
     """Map each namespace ID, as shown by `ip netns list-id`, to a PID in that namespace."""
     pids: dict[int, int] = {}
     seen: set[int] = set()
-    for pid in map(int, filter(str.isdecimal, os.listdir("/proc"))):
+    for process in list_processes():
+        pid = int(process.name)
         with suppress(FileNotFoundError, ProcessLookupError, PermissionError):  # exited or hidden
-            inode = os.stat(f"/proc/{pid}/ns/net").st_ino
+            inode = (process / "ns/net").stat().st_ino
             if inode not in seen:
                 # Attributes follow a struct rtgenmsg of 4 bytes.
                 response = request(_GETNSID, bytes(4) + encode_attributes({_NETNSA_PID: pid}))

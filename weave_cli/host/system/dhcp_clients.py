@@ -5,7 +5,6 @@ Unlike the programs in network_managers.py, they read only one file, which is th
 
 from __future__ import annotations
 
-import os
 import re
 import socket
 import time
@@ -20,12 +19,12 @@ from weave_cli.base.escaping import quote_argument
 from weave_cli.base.host_files import on_host, real_host_path
 from weave_cli.base.host_text import read_host_text, read_rows
 from weave_cli.base.names import VXLAN_DEVICE, host_link
+from weave_cli.base.processes import PROC, list_open_files, list_processes, read_name
 from weave_cli.base.reporter import Reporter
 from weave_cli.net.networks import Network
 
 CONSEQUENCE: Final = "this host can lose its default route, or take routes from a container's DHCP server"
 
-_PROCESSES: Final = Path("/proc")
 _SAMPLE_DEVICES: Final = (VXLAN_DEVICE, Network(1).vxlan, Network(1).exposure, host_link("0123456789"))
 
 _DHCPCD_FILE: Final = "/etc/dhcpcd.conf"
@@ -95,7 +94,7 @@ def _dhcpcd_listens() -> bool:
         with suppress(OSError):
             rows = read_rows(process / "net/packet")
             sockets = {f"socket:[{row[-1]}]" for row in rows if row[_DEVICE_COLUMN] in ours}
-            if any(os.readlink(file) in sockets for file in (process / "fd").iterdir()):
+            if sockets & list_open_files(process):
                 return True
     return False
 
@@ -103,7 +102,7 @@ def _dhcpcd_listens() -> bool:
 def _dhcpcd_may_take_devices() -> bool:
     pids = filter(str.isdecimal, (_read_file(path).strip() for path in _DHCPCD_PID_FILES))
     config = _read_file(_DHCPCD_FILE)
-    if not config or not any(_runs(_PROCESSES / pid, "dhcpcd") for pid in pids):
+    if not config or not any(_runs(PROC / pid, "dhcpcd") for pid in pids):
         return False
     return _takes_devices(
         allowed=_split(re.findall(r"(?m)^\s*allowinterfaces[ \t]([^#\n]*)", config)),
@@ -139,14 +138,13 @@ def _list_command_lines(program: str) -> Iterator[str]:
 
 
 def _list_processes(program: str) -> Iterator[Path]:
-    return (process for process in _PROCESSES.glob("[0-9]*") if _runs(process, program))
+    return (process for process in list_processes(PROC) if _runs(process, program))
 
 
 def _runs(process: Path, program: str) -> bool:
     """Whether the process is this program, and in the host's network namespace."""
     with suppress(OSError):
-        is_named = read_host_text(process / "comm").strip() == program
-        return is_named and (process / "ns/net").samefile(_PROCESSES / "self/ns/net")
+        return read_name(process) == program and (process / "ns/net").samefile(PROC / "self/ns/net")
     return False
 
 

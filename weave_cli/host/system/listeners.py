@@ -15,7 +15,8 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from pathlib import Path
 from typing import Final, Literal
 
-from weave_cli.base.host_text import read_host_text, read_rows
+from weave_cli.base.host_text import read_rows
+from weave_cli.base.processes import PROC, list_open_files, list_processes, read_name
 from weave_cli.host.netlink.ip_sockets import pack_ip
 from weave_cli.net.addresses import is_ipv6
 
@@ -29,13 +30,12 @@ _STATE = 3
 _INODE = 9
 _LISTEN_STATES: Final = {"tcp": "0A", "udp": "07"}
 
-_PROC: Final = Path("/proc")
 _ANY_V6: Final = "0" * 32
 V4_MAPPED: Final = "0000000000000000FFFF0000"
 
 
 def find_listener(
-    protocol: Literal["tcp", "udp"], port: int, address: str | None = None, *, proc: Path = _PROC
+    protocol: Literal["tcp", "udp"], port: int, address: str | None = None, *, proc: Path = PROC
 ) -> str | None:
     """Describe the listening process, like `dnsmasq (pid 812)`; None if the port is free.
 
@@ -70,10 +70,10 @@ class Owner:
 
 def find_owner(protocol: Literal["tcp", "udp"], port: int, address: str | None = None) -> Owner | None:
     """Return the listening process; None if there is none or it is not visible."""
-    return find_socket_owner(set(_listening_inodes(protocol, port, address, _PROC)))
+    return find_socket_owner(set(_listening_inodes(protocol, port, address, PROC)))
 
 
-def read_sockets(protocol: str, proc: Path = _PROC) -> Iterator[list[str]]:
+def read_sockets(protocol: str, proc: Path = PROC) -> Iterator[list[str]]:
     """Yield the columns of each IPv4 and IPv6 socket."""
     for table in (protocol, f"{protocol}6"):
         with suppress(OSError):  # IPv6 is off
@@ -116,26 +116,16 @@ def format_as_in_proc(ip: str) -> str:
     return "".join(f"{word:08X}" for word in memoryview(pack_ip(ip)).cast("I"))
 
 
-def find_socket_owner(inodes: set[str], proc: Path = _PROC) -> Owner | None:
+def find_socket_owner(inodes: set[str], proc: Path = PROC) -> Owner | None:
     """Return the first process that has one of the sockets open; None if no such process is visible."""
     if not inodes:
         return None
     wanted = {f"socket:[{inode}]" for inode in inodes}
-    for pid in sorted(int(entry.name) for entry in proc.iterdir() if entry.name.isdigit()):
+    for process in list_processes(proc):
         with suppress(OSError):  # it has exited
-            if wanted & list_open_files(pid, proc):
-                return Owner(read_host_text(proc / f"{pid}/comm").strip(), pid)
+            if wanted & list_open_files(process):
+                return Owner(read_name(process), int(process.name))
     return None
-
-
-def list_open_files(pid: int, proc: Path = _PROC) -> set[str]:
-    """Return what a process's descriptors refer to, such as `socket:[INODE]`."""
-    targets = set()
-    with suppress(OSError):  # exited, or not accessible
-        for link in (proc / f"{pid}/fd").iterdir():
-            with suppress(FileNotFoundError):  # closed meanwhile
-                targets.add(os.readlink(link))
-    return targets
 
 
 def read_remote_addresses() -> set[IPv4Address]:

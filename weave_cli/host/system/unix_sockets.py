@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import re
 import socket
-import time
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -13,9 +12,15 @@ from typing import Final
 
 from weave_cli.base.directories import make_directory
 from weave_cli.base.host_files import real_host_path
-from weave_cli.base.host_text import read_host_text
+from weave_cli.base.processes import (
+    PROC,
+    list_open_files,
+    list_processes,
+    read_age,
+    read_arguments,
+    read_environment,
+)
 from weave_cli.base.unix_connection import connect_unix, has_listener, read_credentials
-from weave_cli.host.system.listeners import list_open_files
 
 _TIMEOUT_S: Final = 5.0
 _SYSTEMD: Final = 1
@@ -75,30 +80,23 @@ def find_server(path: str) -> Server | None:
 
 def _read_server(pid: int) -> Server:
     """Describe the server with this PID. Raises OSError if it does not exist or is not accessible."""
-    directory = Path(f"/proc/{pid}")
+    directory = PROC / str(pid)
     if directory.stat().st_uid != 0:
         raise PermissionError(f"process {pid} does not belong to root")
-    variables = _split((directory / "environ").read_bytes())
-    # proc(5): the start time is field 22; field 2, in parentheses, may contain spaces.
-    ticks = int(read_host_text(directory / "stat").rpartition(")")[2].split()[19])
     return Server(
         pid=pid,
-        arguments=tuple(_split((directory / "cmdline").read_bytes())),
-        environment=dict(variable.split("=", 1) for variable in variables if "=" in variable),
+        arguments=tuple(read_arguments(directory)),
+        environment=read_environment(directory),
         directory=os.readlink(directory / "cwd"),
-        age_s=time.clock_gettime(time.CLOCK_BOOTTIME) - ticks / os.sysconf("SC_CLK_TCK"),
+        age_s=read_age(directory),
     )
-
-
-def _split(data: bytes) -> list[str]:
-    return data.decode("utf-8", "surrogateescape").removesuffix("\0").split("\0")
 
 
 def _find_activated_server(path: str) -> int:
     """Return the process that shares systemd's listening socket; systemd itself if there is none."""
-    sockets = list_open_files(_SYSTEMD).intersection(_listening_at(real_host_path(path)))
-    pids = (int(name) for name in os.listdir("/proc") if name.isdigit())
-    return next((pid for pid in pids if pid != _SYSTEMD and sockets & list_open_files(pid)), _SYSTEMD)
+    sockets = list_open_files(PROC / str(_SYSTEMD)).intersection(_listening_at(real_host_path(path)))
+    pids = (int(process.name) for process in list_processes() if sockets & list_open_files(process))
+    return next((pid for pid in pids if pid != _SYSTEMD), _SYSTEMD)
 
 
 def _listening_at(path: str) -> Iterator[str]:

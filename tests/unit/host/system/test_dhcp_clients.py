@@ -18,7 +18,7 @@ def write(tmp_path, monkeypatch):
         (tmp_path / name).write_text(text, encoding="latin-1")
 
     monkeypatch.setattr(host_files, "host_root", lambda: str(tmp_path))
-    monkeypatch.setattr(dhcp_clients, "_PROCESSES", tmp_path / "proc")
+    monkeypatch.setattr(dhcp_clients, "PROC", tmp_path / "proc")
     write_file("proc/7/ns/net", "")
     (tmp_path / "proc/self").symlink_to("7")
     monkeypatch.setattr(dhcp_clients.socket, "if_nameindex", lambda: [(2, "eth0"), (5, "weave-vxlan")])

@@ -17,7 +17,6 @@ from weave_cli.attach.address_use import list_unrecorded, list_used, sort_owners
 from weave_cli.base.docker_service import advise_on_docker_restart, find_docker_service
 from weave_cli.base.escaping import quote_word
 from weave_cli.base.fixes import Safe, advise, decide, offer, paste
-from weave_cli.base.host_text import read_host_text
 from weave_cli.base.names import (
     GUEST_LINK,
     PLUGIN_DRIVERS,
@@ -27,6 +26,7 @@ from weave_cli.base.names import (
     host_link,
 )
 from weave_cli.base.plurals import format_count
+from weave_cli.base.processes import PROC, read_name
 from weave_cli.cli.doctor.checks.docker_answers import check_docker_answers
 from weave_cli.cli.doctor.checks.duplicates import check_docker_ipam, check_duplicates
 from weave_cli.cli.doctor.checks.missing_hubs import check_hubs
@@ -294,6 +294,5 @@ def _is_waiting(pid: int) -> bool:
     """Whether the proxy's entrypoint is still the first process, or its child with `--init`."""
     with suppress(OSError):
         children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
-        names = [read_host_text(f"/proc/{process}/comm").strip() for process in (str(pid), *children)]
-        return WAIT_PROGRAM in names
+        return WAIT_PROGRAM in [read_name(PROC / process) for process in (str(pid), *children)]
     return False
