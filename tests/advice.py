@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import re
 
+#: Introduces the command of a decision.
+RUN = ", run: "
+
 
 def decided(fix: object, containing: str = "") -> str:
     """Return the command of a decision, as a user who accepts its cost would copy it.
 
     fix: a `Fix`, or a `mend`. Of several decisions, this takes the first whose text has `containing`.
     """
-    comments = re.split(r"(?:^|  )#\)? ", str(fix))[1:]
-    decisions = [comment for comment in comments if ", run: " in comment and containing in comment]
+    comments = re.split(r"(?:^|  )#(?: >>>)? ", str(fix))[1:]
+    decisions = [comment for comment in comments if RUN in comment and containing in comment]
     assert decisions, f"no such decision in: {fix}"
-    return decisions[0].partition(", run: ")[2]
+    return decisions[0].partition(RUN)[2]
 
 
 def accepted(fix: object) -> str:

@@ -10,7 +10,7 @@ from weave_cli.attach.address_fixes import advise_on_replacement
 from weave_cli.base.clock import poll
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError, UsageError
-from weave_cli.base.fixes import Fix
+from weave_cli.base.fixes import Fix, Message
 from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, PLUGIN_DRIVERS
 from weave_cli.base.reporter import Reporter
 from weave_cli.engine import lookup
@@ -127,21 +127,20 @@ def warn_about_conflicts(
     client: Docker, api: RouterClient, used: Sequence[UsedAddress], reporter: Reporter
 ) -> None:
     """Wait until other hosts have responded to our claims, then warn about duplicate addresses."""
+
+    def warn(problem: str, yielding: UsedAddress) -> None:
+        lead = f"WARNING: {problem}.\nTo give {yielding.user} another one:"
+        reporter.notice(Message(lead, _advise(client, api, yielding)), NoticeCode.UNCLAIMED)
+
     pending = _wait_for_claims(api, {address.cidr.address for address in used}, reporter)
     for address, other in find_shared(sort_owners_first(api, used)):
-        reporter.notice(
-            f"WARNING: {address.user} and {other.user} have the same address {other.ip}.\n"
-            f"To give {other.user} another one: {_advise(client, api, other)}",
-            NoticeCode.UNCLAIMED,
-        )
+        warn(f"{address.user} and {other.user} have the same address {other.ip}", other)
     for entry in list_unrecorded(client, api, used):
         address = entry.used
         if entry.holder is not None and address.cidr.address not in pending:
-            reporter.notice(
-                f"WARNING: {address.user} has the address {address.ip},"
-                f" which is also in use on {entry.holder}.\n"
-                f"To give {address.user} another one: {_advise(client, api, address)}",
-                NoticeCode.UNCLAIMED,
+            warn(
+                f"{address.user} has the address {address.ip}, which is also in use on {entry.holder}",
+                address,
             )
     if pending:
         reporter.notice(

@@ -28,7 +28,8 @@ class WeaveError(Exception):
         """
         # Messages quote user input, and end up in logs and bug reports.
         self.message = redact_passwords(message)
-        self.hint = hint and redact_passwords(hint)
+        redacted = hint and redact_passwords(hint)
+        self.hint = hint if hint == redacted else redacted  # a `fixes.Message` must keep its type
         super().__init__(self.message)
         if code is not None:
             self.code = code

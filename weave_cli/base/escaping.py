@@ -15,6 +15,8 @@ from typing import Final
 _KEPT: Final = re.compile(r"(\n|\t|\x1b\[[0-9;]*m)")
 #: Text that needs no quoting in any shell, and that no completion script splits.
 _PLAIN_WORD: Final = re.compile(r"[\w@%+=:./-]+")
+#: Within single quotes, fish reads such a backslash as an escape, so it is moved out of the quotes.
+_FISH_ESCAPE: Final = re.compile(r"\\(?=[\\'])")
 #: `://USER:PASSWORD@`, where the password may contain `/` and `@`; not `://HOST:PORT/a@b`.
 _URL_PASSWORD: Final = re.compile(r"(://[^\s:/\[]{0,256}):(?!\d+/)\S{0,4096}@")
 #: A join token (net/join_token.py). A host's or container's name may have the prefix, but is shorter.
@@ -44,13 +46,13 @@ def escape_terminal(text: str) -> str:
 
 
 def quote_word(text: str) -> str:
-    """Quote text for a POSIX shell if necessary. Empty text stays empty."""
-    return shlex.quote(text) if text else ""
+    """Quote text for a POSIX shell and fish if necessary. Empty text stays empty."""
+    return _FISH_ESCAPE.sub(r"'\\\\'", shlex.quote(text)) if text else ""
 
 
 def quote_argument(text: str) -> str:
     """Quote the last argument of a suggested command, so that it cannot be mistaken for an option."""
-    quoted = shlex.quote(escape_line(text))
+    quoted = quote_word(escape_line(text)) or "''"
     return f"-- {quoted}" if text.startswith("-") else quoted
 
 

@@ -8,7 +8,8 @@ Everything else is a decision, because nobody can foresee what it does on every 
 reset, a stored option, a restart of Docker, and deleting, disconnecting or recreating what may be the user's.
 `decide` states the cost, and shows the command in a comment. `advise` is for a remedy without a command.
 
-Join fixes with `+`, the gentlest first. `str` returns the line for a shell.
+Join fixes with `+`, the gentlest first. `str` returns the line for JSON and logs. Never put that line into a
+text for people: use `Message`, so that the terminal (cli/output/wrapping.py) and the web page get the parts.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Final, NamedTuple
 
-from weave_cli.base.escaping import escape_line, quote_argument
+from weave_cli.base.escaping import escape_line, quote_argument, redact_passwords
 
 
 class Safe(Enum):
@@ -74,7 +75,7 @@ _FIREWALL_RULE: Final = re.compile(
 class Comment(NamedTuple):
     text: str
     command: str = ""
-    """The command of a decision, which the text introduces."""
+    """A command that the text introduces, and that does not run when the fix is pasted."""
 
     def __str__(self) -> str:
         return f"{self.text} {self.command}".rstrip()
@@ -95,14 +96,37 @@ class Fix:
         return bool(self.commands or self.comments)
 
     def __str__(self) -> str:
-        parts = ["; ".join(self.commands), *(f"# {comment}" for comment in self.comments)]
+        return self.format_line("#")
+
+    @property
+    def command(self) -> str:
+        return "; ".join(self.commands)
+
+    def format_line(self, marker: str) -> str:
+        parts = [self.command, *(f"{marker} {comment}" for comment in self.comments)]
         return "  ".join(filter(None, parts))
 
 
 NO_FIX: Final = Fix((), ())
-#: Introduces the command of a decision.
-RUN: Final = ", run: "
 MODULE_COST: Final = "A kernel module is loaded for the whole host"
+
+
+class Message(str):
+    """A notice, hint or problem that ends with a fix. Its value is the text for JSON, logs and pipes."""
+
+    lead: str
+    fix: Fix
+
+    def __new__(cls, lead: str, fix: Fix = NO_FIX) -> Message:
+        message = super().__new__(cls, redact_passwords(f"{lead} {fix}" if fix else lead))
+        message.lead = lead
+        message.fix = fix
+        return message
+
+
+def split_fix(text: str) -> tuple[str, Fix]:
+    """Return the prose and the fix of a message. Plain text has no fix, whatever it looks like."""
+    return (text.lead, text.fix) if isinstance(text, Message) else (text, NO_FIX)
 
 
 def paste(command: Safe, *arguments: str) -> Fix:
@@ -129,19 +153,19 @@ def decide(cost: str, command: str, *, when: str = "To go ahead") -> Fix:
     command: a complete line for a shell, with its arguments quoted.
     when: the condition or the place, such as "If that host is gone" or "On that host".
     """
-    return Fix((), (Comment(_to_line(f"{cost}. {when}{RUN}"), escape_line(command)),))
+    return advise(f"{cost}. {when}, run:", command)
 
 
 def offer(fix: Fix, cost: str) -> Fix:
     """Turn commands to paste into a decision, where the user may not want their result."""
     if not fix.commands:
         return advise(f"{cost}.") + fix
-    return decide(cost, "; ".join(fix.commands)) + Fix((), fix.comments)
+    return decide(cost, fix.command) + Fix((), fix.comments)
 
 
-def advise(text: str) -> Fix:
+def advise(text: str, command: str = "") -> Fix:
     """Return a remark, or a remedy that the user carries out by hand."""
-    return Fix((), (Comment(_to_line(text)),)) if text else NO_FIX
+    return Fix((), (Comment(_to_line(text), escape_line(command)),)) if text else NO_FIX
 
 
 def _has_operator(command: str) -> bool:

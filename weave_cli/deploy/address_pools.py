@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple
 
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import HostError
-from weave_cli.base.fixes import Fix, advise, decide
+from weave_cli.base.fixes import Fix, Message, advise, decide
 from weave_cli.base.names import DEFAULT_RANGE, DOCKER_GATEWAY_BRIDGE
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
@@ -59,9 +59,8 @@ def check_pools(settings: Settings, address_range: str | None, reporter: Reporte
         return
     if address_range is None:
         raise _refusal(conflict)
-    reporter.notice(
-        f"WARNING: {conflict.message}; {CONSEQUENCE}.\nTo fix it: {conflict.fix}", NoticeCode.RANGE_OVERLAP
-    )
+    lead = f"WARNING: {conflict.message}; {CONSEQUENCE}.\nTo fix it:"
+    reporter.notice(Message(lead, conflict.fix), NoticeCode.RANGE_OVERLAP)
 
 
 def check_pools_as_client(client: Docker) -> None:
@@ -84,12 +83,8 @@ def check_pools_as_client(client: Docker) -> None:
 
 
 def _refusal(conflict: Conflict) -> HostError:
-    return HostError(
-        conflict.message,
-        hint="Choose another range with --ipalloc-range, the same on all hosts.\n"
-        f"To keep this one: {conflict.fix}",
-        code=Code.RANGE_OVERLAP,
-    )
+    lead = "Choose another range with --ipalloc-range, the same on all hosts.\nTo keep this one:"
+    return HostError(conflict.message, hint=Message(lead, conflict.fix), code=Code.RANGE_OVERLAP)
 
 
 def read_conflict(client: Docker, address_range: str) -> Conflict | None:

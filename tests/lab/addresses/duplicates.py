@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from itertools import combinations
 from typing import Final, NamedTuple
 
-from tests.advice import accepted
+from tests.advice import RUN, accepted
 from tests.lab.addresses.consistency import Endpoint, Host
 from tests.lab.addresses.crashes import attempt
 from tests.lab.addresses.random_steps import Step
@@ -16,7 +16,6 @@ from tests.lab.harness.hosts import LabHost
 from tests.lab.helpers.checks import until
 from tests.lab.helpers.operations import report
 from tests.placements import Placement, PlacementHistory
-from weave_cli.base.fixes import RUN
 from weave_cli.router_api.report.address_conflicts import list_yielding
 
 _REPORT_S: Final = 90.0

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import json
 
-from tests.advice import accepted
+from tests.advice import RUN, accepted
 from tests.lab.harness.hosts import LabHost
 from tests.lab.helpers.checks import until
-from weave_cli.base.fixes import RUN
 
 LIMIT_S = 240
 

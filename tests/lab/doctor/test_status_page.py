@@ -25,6 +25,7 @@ from weave_cli.router_api.report.reports import Report
 
 _MARKUP: Final = "<img src=x>"
 _LONG_NAMES: Final = ("shop-order-fulfilment-worker-1", "orders-of-the-european-warehouse")
+_COMMANDS: Final = "[...document.querySelectorAll('code')].map((code) => code.textContent)"
 _COLUMN_POSITIONS: Final = """
 [...document.querySelectorAll("details")].map((host) =>
   [...host.querySelectorAll("summary b + *, .path > *, td")].map((cell) => cell.getBoundingClientRect().left))
@@ -72,6 +73,8 @@ def test_page_and_terminal_follow_real_hosts(
         host3.run("WEAVE_PASSWORD=other weave launch-router $HOST1", timeout=120)
         page.shows(f"{host3.ip} ✕ refused")
         page.shows("it has a password, but this host has none Advice for this host (host1):")
+        assert "weave relaunch --join TOKEN" in page.evaluate(_COMMANDS)
+        assert "password. On the other host, run:" in page.text() and "#" not in page.text()
         page.save_screenshot(tmp_path / "three-hosts.png")
         until(lambda: " refused " in _on_terminal(host3, "weave status"), 30, "host3 shows the refusal")
         listed = _on_terminal(host3, "weave status connections")

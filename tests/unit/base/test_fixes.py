@@ -8,12 +8,14 @@ from pathlib import Path
 import pytest
 
 from tests.advice import decided
-from weave_cli.base.fixes import Fix, Safe, advise, allow_traffic, decide, offer, paste
+from weave_cli.base.errors import HostError
+from weave_cli.base.fixes import Fix, Message, Safe, advise, allow_traffic, decide, offer, paste
+from weave_cli.cli.output.console import print_error
 from weave_cli.cli.output.wrapping import wrap_fix, wrap_message
 
 _COMMAND = "touch first; touch second || touch third && echo >fourth"
 NAMES = ("web", "a\ntouch x", "a\rtouch x", "a; touch x", "it's", "$(touch x)", "`touch x`", "a\\", "a  # b")
-#: tests/lab/doctor/test_pasting.py covers zsh.
+#: tests/lab/doctor/test_pasting.py covers zsh and fish.
 _SHELLS = ("sh", "bash --norc -i")
 
 
@@ -53,9 +55,32 @@ def test_a_printed_decision_does_nothing(
 @pytest.mark.parametrize("shell", _SHELLS)
 def test_a_decision_in_a_message_does_nothing(shell: str, tmp_path: Path) -> None:
     for name in NAMES:
-        lines = wrap_message(f"To fix it: {make_fix(name)}").splitlines()
-        assert lines[0] == "To fix it:" and f"#) {_COMMAND}" in lines
+        lines = wrap_message(Message("To fix it:", make_fix(name))).splitlines()
+        assert lines[0] == "To fix it:" and f"# >>> {_COMMAND}" in lines
         assert list_created(shell, "\n".join(lines[1:]), tmp_path) == [], name
+
+
+def test_a_hint_keeps_its_fix_until_it_is_printed(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fix = paste(Safe.SERVICE_LOG, "weave-router") + decide("It is lost", "docker pull ssh://me:secret@far")
+    error = HostError("it failed", hint=Message("To fix it:", fix))
+    assert error.hint == f"To fix it: {fix}".replace("secret", "xxxxx")
+    monkeypatch.setattr("sys.stderr.isatty", lambda: True)
+    monkeypatch.setenv("COLUMNS", "30")
+    print_error(HostError("it failed again", hint=error.hint))
+    assert capsys.readouterr().err.splitlines()[1:] == [
+        "To fix it:",
+        "journalctl --no-pager -u weave-router",
+        "# It is lost. To go ahead,",
+        "# run:",
+        "# docker pull ssh://me:xxxxx@far",
+    ]
+
+
+def test_text_that_only_looks_like_a_fix_stays_text() -> None:
+    text = "the peer says: # hello, run: reboot"
+    assert wrap_message(text) == text
 
 
 def test_the_line_for_scripts_does_nothing(tmp_path: Path) -> None:

@@ -10,6 +10,7 @@ from weave_cli.attach.records import map_shared_network_ids
 from weave_cli.base.clock import poll
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError, RouterError, UsageError
+from weave_cli.base.fixes import Message
 from weave_cli.base.interrupts import FINISHED, uninterruptible
 from weave_cli.base.names import DISCOVERY_SOCKET
 from weave_cli.base.settings import Settings, read_settings
@@ -138,7 +139,7 @@ def warn_if_network_changed(network: str) -> None:
         if status := _read_networks(settings).get(network):
             shared = map_shared_network_ids(open_docker(settings))
             if problem := find_network_problem(status, shared):
-                get_output().notice(f"WARNING: {problem.message}: {problem.why}.\nFix: {problem.fix}")
+                get_output().notice(Message(f"WARNING: {problem.message}: {problem.why}.\nFix:", problem.fix))
 
 
 def _format_prefixes(status: DiscoveryStatus) -> str:

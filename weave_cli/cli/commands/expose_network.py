@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from weave_cli.base import lock
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import UsageError
+from weave_cli.base.fixes import Message
 from weave_cli.base.interrupts import FINISHED, uninterruptible
 from weave_cli.base.names import MESH_NETWORK
 from weave_cli.base.plan import PlannedAction, removal
@@ -69,8 +70,8 @@ def explain_admission(
         router = RouterClient(settings.http_address).read_report()["Router"]
         findings += check_admitted_hosts(exposure, router, read_peers(settings))
     for finding in findings:
-        remedy = f"\nTo fix it: {finding.fix}" if finding.fix else ""
-        reporter.notice(f"WARNING: {finding.message}, so {finding.why}.{remedy}")
+        remedy = "\nTo fix it:" if finding.fix else ""
+        reporter.notice(Message(f"WARNING: {finding.message}, so {finding.why}.{remedy}", finding.fix))
 
 
 def hide_network(settings: Settings, name: str, reporter: Reporter) -> tuple[Cidr, ...]:

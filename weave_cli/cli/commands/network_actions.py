@@ -14,6 +14,7 @@ from weave_cli.base.docker_service import STOP_EFFECT
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError, RouterError, UsageError
 from weave_cli.base.escaping import escape_line
+from weave_cli.base.fixes import Message
 from weave_cli.base.interrupts import FINISHED, uninterruptible
 from weave_cli.base.names import (
     GLOBAL_DRIVER,
@@ -181,10 +182,8 @@ def _warn_of_overlaps(network: NetworkEntry) -> None:
         if ipam := read_report(settings).get("IPAM"):
             routes = list_host_routes(read_peers(settings))
             for finding in check_subnets(open_docker(settings), [network], parse_cidr(ipam["Range"]), routes):
-                get_output().notice(
-                    f"WARNING: {finding.message}: {finding.why}.\nTo fix it: {finding.fix}",
-                    NoticeCode.RANGE_OVERLAP,
-                )
+                lead = f"WARNING: {finding.message}: {finding.why}.\nTo fix it:"
+                get_output().notice(Message(lead, finding.fix), NoticeCode.RANGE_OVERLAP)
 
 
 def _list_subnets(entry: NetworkEntry) -> list[str]:

@@ -10,6 +10,7 @@ from typing import NamedTuple
 from weave_cli.base.docker_service import RESTART_COST, advise_on_docker_restart
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import HostError
+from weave_cli.base.fixes import Message
 from weave_cli.base.interrupts import FINISHED, uninterruptible
 from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.base.reporter import Reporter
@@ -165,10 +166,8 @@ def plan_reset(reporter: Reporter) -> Iterator[Edit]:
 
 
 def report_restart(reporter: Reporter) -> None:
-    reporter.notice(
-        f"Docker needs a restart to use the changed name servers: {advise_on_docker_restart()}",
-        NoticeCode.RESTART_NEEDED,
-    )
+    message = Message("Docker needs a restart to use the changed name servers:", advise_on_docker_restart())
+    reporter.notice(message, NoticeCode.RESTART_NEEDED)
 
 
 def _report_ndots(state: DockerDns, added: list[str] | None, reporter: Reporter) -> None:

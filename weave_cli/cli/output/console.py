@@ -46,7 +46,7 @@ def print_wrapped(text: str) -> None:
     if sys.stderr.isatty():
         from weave_cli.cli.output.wrapping import wrap_message  # would slow down completion
 
-        text = wrap_message(escape_terminal(redact_passwords(text)))
+        text = wrap_message(text)
     print_stderr(text)
 
 

@@ -8,13 +8,13 @@ import sys
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from weave_cli.base.fixes import RUN, Fix
+from weave_cli.base.escaping import escape_terminal, redact_passwords
+from weave_cli.base.fixes import NO_FIX, Fix, split_fix
 
 #: Quoted text stays on one line: a backslash within single quotes would not continue the command.
 _SHELL_WORD: Final = re.compile(r"""(?:'[^']*'|"[^"]*"|\S)+""")
-_SHELL_OPERATOR: Final = re.compile(r"[;&|<>`!]|\S\(")
-#: A fix in a message follows a colon, and its comments follow each other or its command.
-_COMMENT_START: Final = re.compile(r"(?:(?<=:) | {2})# ")
+#: Operators, expansions, glob qualifiers as in `*(e:CODE:)`, and the `()` that defines a function.
+_SHELL_SYNTAX: Final = re.compile(r"[;&|<>`!$]|\S\(|\(\)")
 _COLOR: Final = re.compile(r"\x1b\[[0-9;]*m")
 _MIN_COLUMNS: Final = 20
 
@@ -44,28 +44,27 @@ def wrap_fix(label: str, fix: Fix) -> str:
 
     A trailing comment gets its own lines, because an interactive zsh would pass it on as arguments.
     """
-    command = "; ".join(fix.commands)
-    comments = list(map(str, fix.comments))
     if not sys.stdout.isatty():
-        marked = (f"{_choose_marker(comments)} {comment}" for comment in comments)
-        return label + "  ".join(filter(None, (command, *marked)))
+        return label + fix.format_line(_choose_marker(fix))
     newline, columns = _find_column(label)
-    command = f" \\{newline}".join(_fill(_SHELL_WORD.findall(command), columns - 2))
-    return label + newline.join(filter(None, (command, *_wrap_comments(comments, columns))))
+    command = f" \\{newline}".join(_fill(_SHELL_WORD.findall(fix.command), columns - 2))
+    return label + newline.join(filter(None, (command, *_wrap_comments(fix, columns))))
 
 
-def _wrap_comments(comments: Sequence[str], columns: int) -> Iterator[str]:
+def _wrap_comments(fix: Fix, columns: int) -> Iterator[str]:
     """Yield lines that each start with a comment marker. A decision's command gets one line of any length."""
-    marker = _choose_marker(comments)
-    for comment in comments:
-        text, run, command = comment.partition(RUN)
-        lines = [*wrap_prose(text + run, columns - len(marker) - 1), command]
+    marker = _choose_marker(fix)
+    for text, command in fix.comments:
+        lines = [*wrap_prose(text, columns - len(marker) - 1), command]
         yield from (f"{marker} {line}" for line in lines if line)
 
 
-def _choose_marker(comments: Sequence[str]) -> str:
-    """An interactive zsh has no comments, so it would run what follows a `;`. It rejects a line with `#)`."""
-    return "#)" if any(map(_SHELL_OPERATOR.search, comments)) else "#"
+def _choose_marker(fix: Fix) -> str:
+    """An interactive zsh has no comments, so it would run what follows a `;`. It rejects a line with `>>>`.
+
+    All lines get the same marker, because an apostrophe in an accepted line would quote the next marker.
+    """
+    return "# >>>" if any(_SHELL_SYNTAX.search(str(comment)) for comment in fix.comments) else "#"
 
 
 def _find_column(label: str) -> tuple[str, int]:
@@ -74,23 +73,25 @@ def _find_column(label: str) -> tuple[str, int]:
     return "\n" + " " * indent, max(shutil.get_terminal_size().columns - indent, _MIN_COLUMNS)
 
 
-def wrap_message(text: str) -> str:
+def wrap_message(message: str) -> str:
     """Wrap an error, hint or notice. Indented lines and comments quote a file and are not wrapped."""
     columns = min(shutil.get_terminal_size().columns, _MESSAGE_WIDTH)
-    lines = []
-    for line in text.split("\n"):
-        if line.startswith((" ", "#")):
-            lines.append(line)
-            continue
-        prose, *comments = _COMMENT_START.split(line)
-        lines += [prose] if len(prose) <= columns else wrap_prose(prose, columns)
-        lines += _wrap_comments(comments, columns)
-    return "\n".join(lines)
+    text, fix = split_fix(message)
+    lines = escape_terminal(redact_passwords(text)).split("\n")
+    ending = wrap_prose(lines.pop(), columns, fix) if fix else []
+    wrapped = []
+    for line in lines:
+        is_kept = len(line) <= columns or line.startswith((" ", "#"))
+        wrapped += [line] if is_kept else wrap_prose(line, columns)
+    return "\n".join((*wrapped, *ending))
 
 
-def wrap_prose(text: str, columns: int) -> list[str]:
-    """Split text into lines without breaking a word or a command, even one that is too long."""
-    return _fill(_MESSAGE_WORD.findall(text), columns)
+def wrap_prose(text: str, columns: int, fix: Fix = NO_FIX) -> list[str]:
+    """Split text, and the fix that follows it, into lines. A word or a command is never broken."""
+    words = _MESSAGE_WORD.findall(text)
+    if fix.command:
+        words.append(fix.command)
+    return [*_fill(words, columns), *_wrap_comments(fix, columns)]
 
 
 def _fill(words: Sequence[str], columns: int) -> list[str]:

@@ -10,6 +10,7 @@ from rich.text import Text
 
 from weave_cli.base.durations import describe_duration, format_milliseconds
 from weave_cli.base.escaping import escape_line
+from weave_cli.base.fixes import split_fix
 from weave_cli.base.plurals import format_count
 from weave_cli.cli.output.rendering import make_table, measure, render, styled
 from weave_cli.cli.output.wrapping import wrap_prose
@@ -17,7 +18,7 @@ from weave_cli.router_api.report.connections import LIVE_STATES, find_failure, f
 from weave_cli.router_api.report.encryption import describe_encryption, describe_old_password
 from weave_cli.router_api.report.host_states import Host, HostState, list_hosts
 from weave_cli.router_api.report.mesh import ROUND_TRIP, LocalConnection
-from weave_cli.router_api.report.networks import describe_with_fix, merge_problems
+from weave_cli.router_api.report.networks import describe_with_decision, merge_problems
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.report.services import UNREACHABLE, describe_losses, list_services
 from weave_cli.router_api.report.summary import describe_versions, list_notes, reach_verdict
@@ -52,8 +53,9 @@ def draw_hosts(
         spare = min(width, _HEADLINE_WIDTH) - sum(map(len, headline)) - 2 * _GAP
         headline[1].pad_right(max(0, spare))
     yield from render(make_table([headline], gap=_GAP), colour=colour)
-    for problem in (*verdict.problems, *map(describe_with_fix, networks[:_MAX_PROBLEMS])):
-        yield from wrap_prose(escape_line(problem), width)
+    for problem in (*verdict.problems, *map(describe_with_decision, networks[:_MAX_PROBLEMS])):
+        text, fix = split_fix(problem)
+        yield from wrap_prose(escape_line(text), width, fix)
     healthy = [host for host in hosts if host.state is HostState.OK]
     unhealthy = [host for host in hosts if host.state is not HostState.OK]
     listed = unhealthy[:_MAX_PROBLEMS] + (healthy if len(healthy) <= _MAX_HEALTHY_ROWS else [])
@@ -68,7 +70,7 @@ def draw_hosts(
     for loss in describe_losses(report, hosts)[:_MAX_PROBLEMS]:
         yield from wrap_prose(escape_line(loss), width)
     if refusing := next((host for host in hosts if host.refuses_address), None):
-        yield from wrap_prose(escape_line(f"To fix it: {refusing.fix}"), width)
+        yield from wrap_prose("To fix it:", width, refusing.fix)
     for note in filter(None, (*list_notes(hosts), describe_versions(report))):
         yield from _draw_remark("note:", note, width)
     for subject in verdict.unchecked:

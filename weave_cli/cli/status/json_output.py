@@ -24,8 +24,8 @@ from weave_cli.router_api.report.mesh import CONNECTION_STATES, Peer, PeerConnec
 from weave_cli.router_api.report.networks import (
     ASK_DOCTOR,
     NetworkProblem,
+    advise_on_problem,
     describe_problem,
-    format_fix,
     merge_problems,
 )
 from weave_cli.router_api.report.reports import Report, Storage
@@ -123,7 +123,7 @@ def _problem(problem: NetworkProblem) -> dict[str, Any]:
         "host": problem["NickName"],
         "state": problem["State"],
         "details": problem["Details"],
-        "fix": format_fix(problem) or None,
+        "fix": str(advise_on_problem(problem)) or None,
     }
 
 

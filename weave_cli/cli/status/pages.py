@@ -17,6 +17,7 @@ from typing import Final, NamedTuple
 from weave_cli.base.daemon_changes import CHANGE_IN_PROGRESS, is_change_in_progress
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import RouterError, WeaveError
+from weave_cli.base.fixes import Message, split_fix
 from weave_cli.base.host_port import join_host_port, parse_listener
 from weave_cli.base.names import SWARM_DRIVER
 from weave_cli.base.settings import Settings, has_desktop, read_settings
@@ -73,7 +74,8 @@ def emit_page(page: str, settings: Settings, output: Output, *, wants_details: b
     lacks_table = not is_ready or output.is_json or not sys.stdout.isatty()
     if page == "config" or (not page and lacks_table and not hangs):  # the comparison calls the router
         for message in read_pending() or ():
-            output.notice(f"WARNING: {message}", NoticeCode.PENDING)
+            problem, fix = split_fix(message)
+            output.notice(Message(f"WARNING: {problem}", fix), NoticeCode.PENDING)
     if page == "connections":
         _warn_about_firewall(settings, output)
     return is_ready
@@ -220,8 +222,8 @@ def _warn_about_firewall(settings: Settings, output: Output) -> None:
 
             where = f" on {host}, run" if (host := find_remote_host(settings)) else ""
             for finding in find_firewall_problems(settings, report):
-                text = f"WARNING: {finding.message}\nTo fix it{where}: {finding.fix}"
-                output.notice(text, NoticeCode.FIREWALL)
+                lead = f"WARNING: {finding.message}\nTo fix it{where}:"
+                output.notice(Message(lead, finding.fix), NoticeCode.FIREWALL)
 
 
 def report(*, template: str | None) -> None:

@@ -7,6 +7,7 @@ from typing import Final
 
 from weave_cli.attach.smaller_mtus import find_smaller_mtus
 from weave_cli.base.errors import RouterError, WeaveError
+from weave_cli.base.fixes import Message
 from weave_cli.base.secret_files import DamagedFileError
 from weave_cli.base.settings import Settings, host_root
 from weave_cli.base.unix_connection import has_listener
@@ -36,7 +37,8 @@ def describe_pending(settings: Settings) -> list[str] | None:
         with docker_api(settings, "reach Docker", timeout_s=_TIMEOUT_S) as api:
             api.ping()
         client = open_docker(settings)
-        messages = [f"{item.message}. To fix it: {item.fix}" for item in read_pending(client, settings)]
+        pending = read_pending(client, settings)
+        messages: list[str] = [Message(f"{item.message}. To fix it:", item.fix) for item in pending]
         # The router cannot report these: only Docker knows whether their network asks for a smaller MTU.
         if find_smaller_mtus(client):
             messages.append("some containers keep a smaller MTU and lose large datagrams; see 'weave doctor'")

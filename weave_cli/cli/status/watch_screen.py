@@ -35,7 +35,12 @@ def watch_in_place(read: Callable[[], str], title: str, every_s: float) -> None:
 
 def _fit_to_screen(head: str, page: str, console: Console) -> Text:
     """Return the part of the page that fits the screen, with a count of the omitted lines."""
-    lines = list(Text.from_ansi(escape_terminal(page.strip("\n"))).wrap(console, console.width))
+    lines: list[Text] = []
+    for line in Text.from_ansi(escape_terminal(page.strip("\n"))).split(allow_blank=True):
+        is_comment = line.plain.startswith("#")  # the rest of its command would run when it is pasted
+        lines += line.wrap(
+            console, console.width, overflow="ellipsis" if is_comment else None, no_wrap=is_comment
+        )
     max_lines = max(1, console.height - 2)
     if len(lines) > max_lines:
         lines[max_lines - 1 :] = [

@@ -15,6 +15,7 @@ from weave_cli.base.control_socket import RUN_DIRECTORY
 from weave_cli.base.directories import make_directory
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import WeaveError, describe_error
+from weave_cli.base.fixes import Message
 from weave_cli.base.host_files import on_host
 from weave_cli.base.host_port import host_of, parse_host_port
 from weave_cli.base.secret_files import read_secret_file, write_secret_file
@@ -124,7 +125,7 @@ class JoinClient:
         response = self._accept_inviter(sealed, token.dial) if token.dial else self._find_inviter(sealed)
         if (refusal := response.get("refusal")) == Refusal.CLOCK:
             skew = describe_skew(request.clock - response["clock"])
-            hint = f"To correct it: {advise_on_clock('On the host whose clock is wrong')}"
+            hint: str = Message("To correct it:", advise_on_clock("On the host whose clock is wrong"))
             raise WeaveError(f"this host's clock is {skew} the inviter's", hint=hint, code=Code.CLOCK_SKEW)
         if refusal == Refusal.NOT_MEMBER:
             hint = f"{RESET_COST} To join with this token, first run {advise_on_token(read_only_networks())}."

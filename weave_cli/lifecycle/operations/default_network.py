@@ -9,7 +9,7 @@ from weave_cli.base.busy_containers import collect_busy
 from weave_cli.base.clock import poll
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.escaping import quote_word
-from weave_cli.base.fixes import decide
+from weave_cli.base.fixes import Message, decide
 from weave_cli.base.names import MESH_DRIVER, MULTICAST_OPTION
 from weave_cli.base.reporter import Reporter
 from weave_cli.deploy.config import flags
@@ -40,9 +40,8 @@ def update_network(session: LaunchSession) -> None:
         existing = read_default_networks(client)  # containers may have come or gone since the plan
         pending = find_pending_network(client, config, existing)
         if pending and existing[name].is_blocked(wanted):
-            reporter.notice(
-                f"WARNING: {pending.message}.\nTo change it: {pending.fix}", NoticeCode.NETWORK_KEPT
-            )
+            lead = f"WARNING: {pending.message}.\nTo change it:"
+            reporter.notice(Message(lead, pending.fix), NoticeCode.NETWORK_KEPT)
         elif pending:
             networks.remove_network(client, existing[name].id, name=name)
             _create(client, name, wanted, reporter)
@@ -69,11 +68,9 @@ def _warn_about_users_network(session: LaunchSession, wanted: NetworkSpec) -> No
     for network in networks.list_named(session.client, name):
         for option, actual in ((subnet, network.subnet), (wanted.subnet6, network.subnet6)):
             if option and option != actual:
-                session.reporter.notice(
-                    f"WARNING: network {name} does not get the subnet {option}, because weave did not"
-                    f" create it.\nTo change it: {fix}",
-                    NoticeCode.NETWORK_KEPT,
-                )
+                problem = f"network {name} does not get the subnet {option}, because weave did not create it"
+                message = Message(f"WARNING: {problem}.\nTo change it:", fix)
+                session.reporter.notice(message, NoticeCode.NETWORK_KEPT)
 
 
 def _create(client: Docker, name: str, spec: NetworkSpec, reporter: Reporter) -> None:

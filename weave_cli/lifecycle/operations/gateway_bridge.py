@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 from weave_cli import __version__
 from weave_cli.base.docker_service import advise_on_docker_restart, find_docker_service
 from weave_cli.base.errors import DockerError, HostError
-from weave_cli.base.fixes import NO_FIX, Fix, advise, decide
+from weave_cli.base.fixes import NO_FIX, Fix, Message, advise, decide
 from weave_cli.base.interrupts import uninterruptible
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, LABEL, PLUGIN_DRIVERS
 from weave_cli.base.plan import PlannedAction, removal
@@ -94,13 +94,15 @@ def ensure_gateway_settings(client: Docker, reporter: Reporter) -> None:
     if is_replaced:
         reporter.notice(f"Recreated {DOCKER_GATEWAY_BRIDGE} with the settings of this host.")
     elif advice:
-        reporter.notice(f"WARNING: {advice.message}: {advice.why}.\nTo change it: {advice.fix}")
+        reporter.notice(Message(f"WARNING: {advice.message}: {advice.why}.\nTo change it:", advice.fix))
 
 
 def _warn_about_guests(bridge: Facts | None, reporter: Reporter) -> None:
     with suppress(HostError):  # the router and doctor report an unreadable firewall
         if advice := find_guest_advice(bridge):
-            reporter.notice(f"WARNING: {advice.message}: {advice.why}.\nTo connect them: {advice.fix}")
+            reporter.notice(
+                Message(f"WARNING: {advice.message}: {advice.why}.\nTo connect them:", advice.fix)
+            )
 
 
 def needs_ipv6(client: Docker) -> bool:
@@ -166,11 +168,11 @@ def ensure_gateway_ipv6(client: Docker, reporter: Reporter) -> None:
                 f"Created {DOCKER_GATEWAY_BRIDGE} with IPv6. Docker turns on IPv6 forwarding for it."
             )
             return
-    reporter.notice(
+    problem = (
         f"WARNING: {DOCKER_GATEWAY_BRIDGE} has no IPv6, so {NO_IPV6_CONSEQUENCE}.\n"
-        f"It was not changed: {'; '.join(obstacle.reason for obstacle in obstacles)}.\n"
-        f"To change it: {describe_fix(client, obstacles)}"
+        f"It was not changed: {'; '.join(obstacle.reason for obstacle in obstacles)}."
     )
+    reporter.notice(Message(f"{problem}\nTo change it:", describe_fix(client, obstacles)))
 
 
 def _add_ipv6(client: Docker) -> None:

@@ -1,4 +1,4 @@
-"""The web page of `weave status --web`, and the JSON document that only this page reads."""
+"""The web page of `weave status --web`, and the JSON document that it reads."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from typing import Any
 
 from weave_cli.base.durations import describe_duration, format_milliseconds
 from weave_cli.base.errors import UsageError
-from weave_cli.base.fixes import Fix
+from weave_cli.base.fixes import Fix, split_fix
 from weave_cli.base.names import MESH_NETWORK
 from weave_cli.net.addresses import (
     Address,
@@ -32,7 +32,7 @@ from weave_cli.router_api.report.host_states import Host
 from weave_cli.router_api.report.limited_names import describe_name_limit, read_names
 from weave_cli.router_api.report.mesh import Member, describe_joining
 from weave_cli.router_api.report.mesh_lines import choose_lines
-from weave_cli.router_api.report.networks import HostExposure, describe_reason, format_fix
+from weave_cli.router_api.report.networks import HostExposure, advise_on_problem, describe_reason
 from weave_cli.router_api.report.outages import describe_outages
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.report.services import assess_addresses, describe_losses, find_unreachable
@@ -94,12 +94,14 @@ def make_overview(
     if "DNS" not in report:
         about.append("containers are not listed without weaveDNS")
     notes = (*list_notes(others), describe_versions(report), describe_outages(router.get("Outages")))
+    problems = [*verdict.problems, *describe_losses(report, others)]
     return {
         "own": own.key,
         "isHealthy": verdict.is_healthy,
         "summary": verdict.summary,
         "about": " · ".join(about),
-        "problems": [*verdict.problems, *describe_losses(report, others)],
+        "problems": problems,
+        "alerts": [{"text": text, "steps": _list_steps(fix)} for text, fix in map(split_fix, problems)],
         "unchecked": verdict.unchecked,
         "notes": list(filter(None, (*notes, describe_name_limit(report)))),
         "networks": _list_networks(report, networks, exposures or {}, labels, default_network),
@@ -140,8 +142,14 @@ def _list_networks(
     problems = defaultdict(list)
     for problem in report.get("NetworkProblems", ()):
         facts.setdefault(problem["Network"], ["removed"])
+        fix = advise_on_problem(problem)
         problems[problem["Network"]].append(
-            {"host": problem["NickName"], "reason": describe_reason(problem), "fix": format_fix(problem)}
+            {
+                "host": problem["NickName"],
+                "reason": describe_reason(problem),
+                "fix": str(fix),
+                "steps": _list_steps(fix),
+            }
         )
     with_hubs = {entry.name for entry in networks if entry.definition.isolates_containers}
     return [
@@ -198,15 +206,17 @@ def _describe(host: Host) -> dict[str, Any]:
         "address": host.address,
         "isInMesh": host.is_in_mesh,
         "reason": host.reason,
-        "fix": _format_fix(host.fix),
+        "fix": "\n".join((*host.fix.commands, *(f"# {comment}" for comment in host.fix.comments))),
+        "steps": _list_steps(host.fix),
         "path": host.path,
         "roundTrip": "" if host.round_trip_ms is None else f"{format_milliseconds(host.round_trip_ms)} ms",
     }
 
 
-def _format_fix(fix: Fix) -> str:
-    """One line for each part. A remark is a comment too: it may contain a name that a peer has chosen."""
-    return "\n".join((*fix.commands, *(f"# {comment}" for comment in fix.comments)))
+def _list_steps(fix: Fix) -> list[dict[str, str]]:
+    """The parts of a fix, which the page shows as prose and code. The keys `fix` have it as shell text."""
+    steps = [*(("", command) for command in fix.commands), *fix.comments]
+    return [{"text": text, "command": command} for text, command in steps]
 
 
 def _list_subnets(

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from typing import Final, NotRequired, TypedDict
 
 from weave_cli.base.escaping import escape_line
-from weave_cli.base.fixes import NO_FIX, Fix, Safe, decide, paste
+from weave_cli.base.fixes import NO_FIX, Fix, Message, Safe, decide, paste
 from weave_cli.router_api.network_copies import CopyState
 
 #: The router cannot tell how to restart a container safely. Doctor on its host asks Docker.
@@ -109,9 +109,11 @@ def describe_with_fix(problem: NetworkProblem) -> str:
     return describe_problem(problem) + cost + fix
 
 
-def format_fix(problem: NetworkProblem) -> str:
-    """The line to paste on the affected host; empty if there is none."""
-    return str(advise_on_problem(problem))
+def describe_with_decision(problem: NetworkProblem) -> str:
+    """As `describe_with_fix`, but an update that may be unwanted is a comment."""
+    if _is_choice(problem):
+        return Message(f"{describe_problem(problem)}.", advise_on_problem(problem))
+    return describe_with_fix(problem)
 
 
 def advise_on_problem(problem: NetworkProblem) -> Fix:

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence, Set
 from typing import Final, NamedTuple
 
 from weave_cli.base.daemon_changes import CHANGE_IN_PROGRESS
-from weave_cli.base.fixes import Safe, paste
+from weave_cli.base.fixes import Message, Safe, paste
 from weave_cli.base.plurals import abbreviate
 from weave_cli.net.join_advice import describe_revocation
 from weave_cli.router_api.report.address_conflicts import (
@@ -98,7 +98,7 @@ def list_local_problems(report: Report) -> Iterator[str]:
     yield from describe_device_problems(report.get("DeviceProblems", ()))
     yield from map(describe_overlap_with_fix, report.get("OverlappingNetworks", ())[:_MAX_NOTES])
     if larger := find_larger_containers(report["Router"].get("Mtu")):
-        yield f"{larger.message}. To fix it: {larger.fix}"
+        yield Message(f"{larger.message}. To fix it:", larger.fix)
     for exposure in report.get("Exposures", ()):
         if exposure["Error"]:
             yield f"this host's exposure: {describe_exposure(exposure)}; {_SEE_DOCTOR}"
@@ -112,7 +112,7 @@ def _list_daemon_problems(report: Report) -> Iterator[str]:
     if report.get("IsChanging"):
         yield CHANGE_IN_PROGRESS
     for daemon in report.get("MissingDaemons", ()):
-        yield f"the {daemon} is configured, but is not running. To fix it: {paste(Safe.RELAUNCH)}"
+        yield Message(f"the {daemon} is configured, but is not running. To fix it:", paste(Safe.RELAUNCH))
     for daemon in report.get("HangingDaemons", ()):
         yield f"the {daemon} does not respond, so containers that need it cannot start; {_SEE_DOCTOR}"
     for task in report.get("FailingTasks", ())[:_MAX_NOTES]:

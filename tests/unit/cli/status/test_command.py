@@ -15,6 +15,7 @@ import pytest
 
 from tests.fakes.mesh_reports import mesh_report
 from tests.fakes.router_http import CannedRouterApi
+from weave_cli.base.fixes import allow_traffic
 from weave_cli.cli import root
 from weave_cli.cli.doctor import firewall_facts
 from weave_cli.cli.doctor.findings import warning
@@ -162,7 +163,9 @@ def test_a_terminal_gets_the_firewall_fix_on_one_line(
     api: CannedRouterApi, capsys: Output, monkeypatch: pytest.MonkeyPatch, host: str | None, program: str
 ) -> None:
     fix = "; ".join(f"{program} -I INPUT -s peer -p {name} --dport 6783 -j ACCEPT" for name in ("tcp", "udp"))
-    finding = warning("firewall.policy", "the ports are blocked", why="-", fix=fix)
+    finding = warning(
+        "firewall.policy", "the ports are blocked", why="-", fix=allow_traffic(*fix.split("; "))
+    )
     monkeypatch.setattr(firewall_facts, "find_firewall_problems", lambda *_: (finding,))
     monkeypatch.setattr("weave_cli.cli.status.pages.find_remote_host", lambda _: host)
     monkeypatch.setattr(sys.stderr, "isatty", lambda: True)

@@ -1,4 +1,4 @@
-"""`weave status` probes the managed plugin, which the router cannot check."""
+"""`weave status` shows the problems that the router cannot check, with their fixes."""
 
 from __future__ import annotations
 
@@ -6,12 +6,19 @@ import socket
 from pathlib import Path
 from unittest.mock import Mock
 
+import pytest
 from pytest_mock import MockerFixture
+from rich.console import Console
 
+from tests.fakes.mesh_reports import mesh_report, name_of
+from weave_cli.base.fixes import decide
 from weave_cli.base.names import SWARM_SOCKET
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.status import pending
+from weave_cli.cli.status.host_table import draw_hosts
+from weave_cli.cli.status.watch_screen import _fit_to_screen
 from weave_cli.deploy import plugin_sockets
+from weave_cli.deploy.host_state import Pending
 
 
 def test_a_hanging_swarm_plugin_is_a_problem_only_if_enabled(mocker: MockerFixture, tmp_path: Path) -> None:
@@ -32,3 +39,37 @@ def test_a_hanging_swarm_plugin_is_a_problem_only_if_enabled(mocker: MockerFixtu
         assert pending.describe_pending(settings) == []
         find_managed.return_value = Mock(is_enabled=True)
         assert pending.describe_pending(settings) == ["the swarm plugin does not respond; see 'weave doctor'"]
+
+
+@pytest.mark.parametrize("width", [20, 60, 200])
+def test_a_risky_command_stays_in_its_comment(mocker: MockerFixture, width: int) -> None:
+    command = "docker stop web db && weave relaunch"
+    item = Pending("network weave differs", decide("This interrupts the containers", command))
+    for name in ("read_config", "has_listener", "docker_api", "open_docker", "RouterClient"):
+        mocker.patch.object(pending, name)
+    for name in ("find_smaller_mtus", "find_ours", "check_withheld_labels"):
+        mocker.patch.object(pending, name, return_value=[])
+    mocker.patch.object(pending, "read_pending", return_value=[item])
+    messages = pending.describe_pending(read_settings({}))
+    assert messages == [f"network weave differs. To fix it: {item.fix}"]  # as in JSON
+    lines = list(draw_hosts(mesh_report(1), messages, width=width))
+    comments = lines[next(index for index, line in enumerate(lines) if line.endswith("it:")) + 1 :]
+    assert all(line.startswith("# ") for line in comments) and comments[-1] == f"# >>> {command}"
+    watched = _fit_to_screen("", "\n".join(comments), Console(width=width, height=50)).plain
+    assert all(line.startswith("# ") for line in watched.strip().splitlines())
+
+
+def test_replacing_a_local_network_is_a_comment() -> None:
+    report = mesh_report(2)
+    report["NetworkProblems"] = [
+        {
+            "Network": "shop",
+            "Name": name_of(2),
+            "NickName": "host2",
+            "IsLocal": False,
+            "State": "name-taken",
+            "Details": [],
+            "Containers": [],
+        }
+    ]
+    assert "# >>> docker network rm shop && weave network wait shop" in draw_hosts(report, width=60)

@@ -96,8 +96,19 @@ def test_a_view_says_what_it_cannot_check() -> None:
     assert subject.startswith("whether other hosts have free addresses on network shop")
 
 
-def test_the_page_shows_a_decision_as_a_comment() -> None:
+def test_the_page_gets_the_fix_of_a_problem_apart_from_its_text() -> None:
+    page = make_overview(mesh_report(2) | {"MissingDaemons": ["plugin"]}, [])
+    text = "the plugin is configured, but is not running. To fix it:"
+    assert page["alerts"] == [{"text": text, "steps": [{"text": "", "command": "weave relaunch"}]}]
+    assert page["problems"] == [f"{text} weave relaunch"]
+
+
+def test_the_page_gets_a_decision_as_prose_and_code() -> None:
     gone, *_ = make_overview(absent_host_report(seconds=GONE_AFTER_S), [])["hosts"]
+    start, removal = gone["steps"]
+    assert start == {"text": "Start it again.", "command": ""}
+    assert removal["text"].startswith("Removing a host") and removal["text"].endswith("run:")
+    assert removal["command"].startswith("weave rmpeer")
     remedy, decision = gone["fix"].splitlines()
     assert remedy == "# Start it again."
     assert decision.startswith("# Removing a host") and "weave rmpeer" in decision

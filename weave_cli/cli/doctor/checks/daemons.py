@@ -141,7 +141,7 @@ def _check_daemon(
             f"{code}-restarts",
             f"{supervisor} has restarted {kind} {name} {format_count(container.restart_count, 'time')}",
             why="it crashed; see its log",
-            fix=log + advise(f"once the cause is fixed, reset the count: {restart}"),
+            fix=log + advise("once the cause is fixed, reset the count:", restart.command),
         )
 
 

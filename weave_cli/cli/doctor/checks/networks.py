@@ -61,5 +61,5 @@ def _advise(client: Docker | None, problem: NetworkProblem) -> Fix:
     if fix := advise_on_problem(problem):
         if problem["IsLocal"] and client:
             return advise_on_update(client, problem)
-        return advise(f"on {host}: {fix}") if fix.commands and not problem["IsLocal"] else fix
+        return advise(f"on {host}:", fix.command) if fix.commands and not problem["IsLocal"] else fix
     return advise(f"check Docker and the plugin's log on {host}; the plugin keeps trying")
