@@ -227,7 +227,7 @@ class DockerHost:
             "plugin.options.PLUGIN_SOCKET_DIRECTORY": str(self.engine.plugin_directory),
             "plugin.wiring.HOST_FILES": root,
             "plugin.failed_starts.failure_times.HOST_FILES": root,
-            "engine.saved_state.HOST_FILES": root,
+            "engine.restarts.saved_state.HOST_FILES": root,
             "plugin.failed_starts.failure_times.read_docker_ages": lambda _: [3600.0],
             "plugin.shutdown.read_docker_ages": lambda _: [3600.0] if self.has_docker_process else [],
             # It measures how long Docker takes to respond, in real time.
