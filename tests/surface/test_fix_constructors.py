@@ -30,3 +30,13 @@ def list_callers(function: str) -> set[str]:
 )
 def test_a_constructor_that_takes_any_command_has_one_caller(constructor: str, caller: str) -> None:
     assert list_callers(constructor) == {caller}
+
+
+def test_suggested_commands_are_not_quoted_with_shlex() -> None:
+    """fish reads its backslashes differently. The other two modules write for shlex itself and for sh."""
+    texts = {str(path.relative_to(SOURCE)): path.read_text() for path in SOURCE.rglob("*.py")}
+    assert {name for name, text in texts.items() if "shlex.quote" in text or "shlex.join" in text} == {
+        "base/escaping.py",
+        "deploy/config/extra_options.py",
+        "engine/connection/ssh_transport.py",
+    }

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import re
 import shlex
+from collections.abc import Iterable
 from typing import Final
 
 #: Line breaks, tabs and our own colour codes. Untrusted names have already been stripped of these.
@@ -48,6 +49,11 @@ def escape_terminal(text: str) -> str:
 def quote_word(text: str) -> str:
     """Quote text for a POSIX shell and fish if necessary. Empty text stays empty."""
     return _FISH_ESCAPE.sub(r"'\\\\'", shlex.quote(text)) if text else ""
+
+
+def join_words(words: Iterable[str]) -> str:
+    """Return the line from which a POSIX shell or fish reads these words."""
+    return " ".join(quote_word(word) or "''" for word in words)
 
 
 def quote_argument(text: str) -> str:

@@ -7,12 +7,12 @@ bridge that it creates itself. No other setting needs comparing: each applies ei
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Mapping, Sequence
 from enum import Enum, auto
 from typing import Any, Final, NamedTuple
 
 from weave_cli import __version__
+from weave_cli.base.escaping import join_words
 from weave_cli.base.go_booleans import TRUE_VALUES
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, LABEL, MTU_OPTION
 
@@ -129,7 +129,7 @@ def format_creation(
     labels = {LABEL: __version__} if labels is None else labels
     settings = [f"--label={key}={value}" for key, value in labels.items()]
     settings += (f"--opt={key}={value}" for key, value in options.items())
-    return shlex.join(["docker", "network", "create", *arguments, *settings, DOCKER_GATEWAY_BRIDGE])
+    return join_words(["docker", "network", "create", *arguments, *settings, DOCKER_GATEWAY_BRIDGE])
 
 
 def list_differences(bridge: Mapping[str, Any], settings: HostSettings) -> list[Difference]:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import HostError, UsageError
-from weave_cli.base.escaping import quote_word
+from weave_cli.base.escaping import join_words
 from weave_cli.base.host_port import move_port
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
@@ -241,7 +241,7 @@ def _advise_on_running_router(options: LaunchOptions, old: HostConfig) -> str:
             " To turn it on, run 'weave relaunch --encrypt'."
         )
     if options.peers:
-        return f"To add peers, run 'weave connect {' '.join(map(quote_word, options.peers))}'."
+        return f"To add peers, run 'weave connect {join_words(options.peers)}'."
     return ""
 
 

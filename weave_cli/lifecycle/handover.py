@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 import socket
 from collections.abc import Iterator
 from contextlib import suppress
@@ -11,6 +10,7 @@ from typing import Final
 from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError, WeaveError
+from weave_cli.base.escaping import quote_word
 from weave_cli.base.json_values import Json, JsonError
 from weave_cli.base.plan import PlannedAction
 from weave_cli.deploy.config import flags
@@ -146,4 +146,4 @@ def _read_nickname() -> str:
     with suppress(WeaveError):  # a reset is also the remedy for a damaged configuration
         config = read_config()
         nickname = config.get("router", flags.NICKNAME) if config else None
-    return shlex.quote(nickname or socket.gethostname())
+    return quote_word(nickname or socket.gethostname())

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import json
 import re
-import shlex
 import sys
 from collections.abc import Iterator
 from contextlib import suppress
@@ -17,6 +16,7 @@ from typing import Final, NamedTuple
 from weave_cli.base.daemon_changes import CHANGE_IN_PROGRESS, is_change_in_progress
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import RouterError, WeaveError
+from weave_cli.base.escaping import join_words
 from weave_cli.base.fixes import Message, split_fix
 from weave_cli.base.host_port import join_host_port, parse_listener
 from weave_cli.base.names import SWARM_DRIVER
@@ -197,7 +197,7 @@ def open_web_page(settings: Settings) -> None:
 
     host, port = parse_listener(settings.http_address)
     address = join_host_port({"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host), port)
-    tunnel = shlex.join(["ssh", "-L", f"{port}:{address}", "HOST"])
+    tunnel = join_words(["ssh", "-L", f"{port}:{address}", "HOST"])
     if runs_remotely(Needs.ROUTER, settings):
         show(f"http://127.0.0.1:{port}/")
         print_wrapped(f"The router is on the Docker host. Open a tunnel to it first: {tunnel}")

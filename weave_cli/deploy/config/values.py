@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Callable, Mapping
 from typing import Any, Final, Literal
 
 from weave_cli.base.errors import UsageError
+from weave_cli.base.escaping import join_words
 from weave_cli.base.json_values import Json
 from weave_cli.base.names import (
     DEFAULT_DOMAIN,
@@ -175,7 +175,7 @@ def redact_values(values: Values) -> dict[str, Any]:
 def format_values(values: Values) -> list[str]:
     """Return each value as it is written in a shell, without secrets."""
     return [
-        name if item is True else f"{name}={shlex.quote(str(item))}"
+        name if item is True else f"{name}={join_words([str(item)])}"
         for name, value in redact_values(values).items()
         for item in (value if isinstance(value, list) else [value])
     ]

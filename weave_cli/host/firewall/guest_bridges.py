@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import shlex
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
+from weave_cli.base.escaping import quote_word
 from weave_cli.base.names import DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE
 from weave_cli.host.firewall.iptables import find_backend, for_ipv6, list_rules, read_docker_bridges
 from weave_cli.host.firewall.listed_rules import Rule, matches_interface, parse_rules
@@ -56,7 +56,7 @@ def plan_exception(listing: Sequence[str], bridge: str) -> str | None:
     if final is None and "-P FORWARD DROP" not in listing:
         return None
     place = f"-I FORWARD {final.number}" if final else "-A FORWARD"
-    name = shlex.quote(bridge)
+    name = quote_word(bridge)
     return f"{place} -i {name} -o {name} -m physdev --physdev-is-bridged -j ACCEPT"
 
 

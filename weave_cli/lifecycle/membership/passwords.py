@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import shlex
 import sys
 from collections.abc import Sequence
 from typing import Final
 
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import UsageError
+from weave_cli.base.escaping import quote_word
 from weave_cli.base.password_file import (
     has_invisible_characters,
     join_passwords,
@@ -45,7 +45,7 @@ def choose_password(options: LaunchOptions, settings: Settings, reporter: Report
         reporter.notice(
             f"{source} has invisible characters, or is not saved as UTF-8."
             " Every byte counts: hosts with a clean password are refused.\n"
-            f"To write a clean file for all hosts, in bash: {_WRITE_COMMAND.format(shlex.quote(file))}",
+            f"To write a clean file for all hosts, in bash: {_WRITE_COMMAND.format(quote_word(file))}",
             NoticeCode.PASSWORD_UNCLEAN,
         )
     return _join([password for _, password in passwords]) if passwords else None

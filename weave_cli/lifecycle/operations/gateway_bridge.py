@@ -6,7 +6,6 @@ they all appear to come from the bridge's own address.
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import timedelta
@@ -15,6 +14,7 @@ from typing import Final, NamedTuple
 from weave_cli import __version__
 from weave_cli.base.docker_service import advise_on_docker_restart, find_docker_service
 from weave_cli.base.errors import DockerError, HostError
+from weave_cli.base.escaping import join_words
 from weave_cli.base.fixes import NO_FIX, Fix, Message, advise, decide
 from weave_cli.base.interrupts import uninterruptible
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, LABEL, PLUGIN_DRIVERS
@@ -125,7 +125,7 @@ def list_obstacles(client: Docker) -> Iterator[Obstacle]:
         edit = advise(f'Set "ip6tables": true{experimental} in {find_docker_service().config_file}.')
         yield Obstacle("Docker does not manage ip6tables", edit + advise_on_docker_restart())
     if devices := list_autoconfigured_interfaces():
-        settings = shlex.join(f"net/ipv6/conf/{device}/accept_ra=2" for device in devices)
+        settings = join_words(f"net/ipv6/conf/{device}/accept_ra=2" for device in devices)
         yield Obstacle(
             f"with IPv6 forwarding, {', '.join(devices)} would ignore router advertisements",
             decide(

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Final, TypeGuard
 
 from weave_cli.base.control_socket import TcpChanges, control_socket
 from weave_cli.base.errors import UsageError
+from weave_cli.base.escaping import quote_word
 from weave_cli.base.fixes import advise, decide
 from weave_cli.base.host_port import host_of, parse_host_port
 from weave_cli.base.plurals import format_count
@@ -104,7 +104,7 @@ def _check_proxy(command: Sequence[str], stored_listeners: Sequence[str]) -> Fin
         return ok(code, "the proxy accepts only local clients and clients with a certificate")
     kept = [text for text in stored_listeners if parse_listen_address(text) not in exposed]
     local = dict.fromkeys([*kept, *(f"tcp://127.0.0.1:{listener.port}" for listener in exposed)])
-    options = " ".join(f"-H {shlex.quote(text)}" for text in local)
+    options = " ".join(f"-H {quote_word(text)}" for text in local)
     return warning(
         code,
         f"the proxy accepts any client that can reach {' or '.join(map(str, exposed))}",

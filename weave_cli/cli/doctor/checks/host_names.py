@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import shlex
 from itertools import islice
 from typing import Final
 
 from weave_cli.attach.host_dns import list_link_dns
+from weave_cli.base.escaping import join_words
 from weave_cli.base.fixes import Fix, Safe, advise, decide, paste
 from weave_cli.base.host_files import on_host
 from weave_cli.cli.doctor.dns_probes import resolves
@@ -58,7 +58,7 @@ def _check_local_server(server: str, exposure: ExposureStatus, sample: str | Non
     """Ask for a real name, because rebind protection removes only the addresses from a response."""
     subject = f"this host's name server, {server},"
     target = f"{zone_of(exposure)} at {exposure['DNSServer']}"
-    edit = f"printf '%s\\n' {shlex.join(list_dnsmasq_lines(exposure))} >>{DNSMASQ_FILE}"
+    edit = f"printf '%s\\n' {join_words(list_dnsmasq_lines(exposure))} >>{DNSMASQ_FILE}"
     fix = decide("This interrupts dnsmasq, and changes its settings", f"{edit} && systemctl restart dnsmasq")
     fix += advise(
         f"if port 53 is in use, also add {' and '.join(DNSMASQ_BINDING)};"

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Callable, Collection, Iterator, Sequence
 
 from weave_cli.attach.records import read_project
-from weave_cli.base.escaping import quote_argument
+from weave_cli.base.escaping import join_words, quote_argument
 from weave_cli.base.fixes import Fix, advise, decide, offer
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, note
@@ -78,7 +77,7 @@ def find_leftover_services(
             fix = advise("Start that host.") + advise_on_lost_host(f"weave rmpeer {quote_argument(origin)}")
         elif origin == report["Router"]["Name"] and (names := list_stopped(service)):
             place = f"is stopped ({', '.join(names)}) and"
-            remove = f"docker rm {shlex.join(names)}"
+            remove = f"docker rm {join_words(names)}"
             fix = advise("Start it.") + decide(
                 "Removal deletes its files", remove, when="If it is a leftover"
             )

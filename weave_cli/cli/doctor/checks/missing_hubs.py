@@ -5,13 +5,13 @@ Only the operator can say which container is a hub, so each fix is a decision.
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Final
 
 from weave_cli.attach.records import list_name_scopes
 from weave_cli.base.errors import RouterError
+from weave_cli.base.escaping import join_words
 from weave_cli.base.fixes import advise, decide
 from weave_cli.base.names import DISCOVERY_DIRECTORY
 from weave_cli.cli.doctor.checks.docker_dns import format_names
@@ -125,4 +125,4 @@ def _format_reconnect(name: str, endpoint: NetworkEndpoint) -> str:
         options.append(f"--ip6={endpoint.address6}")
     target = [endpoint.network_name, name]
     connect = ["docker", "network", "connect", "--driver-opt", f"{HUB_OPTION}=true", *options, *target]
-    return f"docker network disconnect {shlex.join(target)} && {shlex.join(connect)}"
+    return f"docker network disconnect {join_words(target)} && {join_words(connect)}"

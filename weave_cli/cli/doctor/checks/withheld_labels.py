@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator, Sequence, Set
 
 from weave_cli.attach.traefik_settings import list_used_labels
-from weave_cli.base.escaping import escape_line
+from weave_cli.base.escaping import escape_line, join_words
 from weave_cli.base.fixes import decide
 from weave_cli.cli.doctor.findings import Finding, warning
 from weave_cli.engine.connection.client import Docker
@@ -44,6 +43,6 @@ def find_withheld_labels(used: Set[str], status: DiscoveryStatus) -> Iterator[Fi
             else "the containers that have such a label get no routes",
             fix=decide(
                 "Every container that mounts the socket can then read the labels that start with these names",
-                shlex.join(["weave", "discovery", "enable", *options, status["network"]]),
+                join_words(["weave", "discovery", "enable", *options, status["network"]]),
             ),
         )
