@@ -48,8 +48,9 @@ _PROGRAMS = {
     },
     "cli.status.pending": {
         "rich", "weave_cli.deploy.image", "weave_cli.host.devices.bridge", "weave_cli.host.firewall",
-        "weave_cli.net.join_token",
+        "weave_cli.net.join_token", "weave_cli.engine.api_types",
     },
+    "cli.commands.ps_actions cli.commands.dns_actions cli.versions": {"weave_cli.engine.api_types"},
     "attach.container": {*_HEAVY, "asyncio"} - _CLIENTS,
     # `weave status connections` runs it when a host is not connected.
     "cli.doctor.firewall_facts": set(_HEAVY) - {"click", *_CLIENTS},

@@ -51,7 +51,7 @@ def list_assigned_by_docker(client: Docker) -> Iterator[UsedAddress]:
     names = {
         row["Id"]: row["Name"]
         for row in lookup.list_network_rows(client)
-        if (row.get("IPAM") or {}).get("Driver") in PLUGIN_DRIVERS and row.get("Scope") != "swarm"
+        if row.get("IPAM", {}).get("Driver") in PLUGIN_DRIVERS and row.get("Scope") != "swarm"
     }
     rows = lookup.list_container_rows(client)
     with_fixed = (row for row in rows if any(entry.is_fixed for entry in read_endpoints(row)))

@@ -10,7 +10,7 @@ import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from weave_cli.base.errors import DockerError, RouterError
 from weave_cli.base.go_booleans import FALSE_VALUES
@@ -56,6 +56,7 @@ from weave_cli.router_api.discovery import (
 from weave_cli.router_api.sync import RouterClient
 
 if TYPE_CHECKING:
+    from weave_cli.engine.api_types import NetworkRow
     from weave_cli.engine.connection.client import Docker
 
 _MAX_RECORD_BYTES: Final = 60_000
@@ -97,7 +98,7 @@ def map_shared_network_ids(client: Docker) -> dict[str, str]:
     return {MESH_NETWORK: f"name:{MESH_NETWORK}", **shared}  # `weave attach` needs no Docker network
 
 
-def _read_scope(row: Mapping[str, Any]) -> NameScope:
+def _read_scope(row: NetworkRow) -> NameScope:
     """Identify an isolated network by its key. Those that share the automatic bridge have only a name."""
     options = row.get("Options") or {}
     is_isolated = row["Driver"] != MESH_DRIVER and options.get(ISOLATED_OPTION) not in FALSE_VALUES

@@ -43,7 +43,8 @@ def _map_endpoints(client: Docker) -> dict[str, _Endpoint]:
     """Map the name that each endpoint's port would have to its container."""
     endpoints = {}
     for row in list_network_rows(client):
-        network = inspect_network(client, row["Id"]) or {}
+        if not (network := inspect_network(client, row["Id"])):
+            continue
         option = (network.get("Options") or {}).get(MTU_OPTION, "")
         max_mtu = int(option) if option.isdecimal() else None
         for endpoint in (network.get("Containers") or {}).values():

@@ -5,11 +5,13 @@ from __future__ import annotations
 import posixpath
 import re
 from http import HTTPStatus
-from typing import Final
+from typing import TYPE_CHECKING, Final, cast
 
 from weave_cli.deploy.container_copies import unpack_file
 from weave_cli.engine.connection.client import Docker, docker_errors, ignoring_error
-from weave_cli.engine.container_values import Facts
+
+if TYPE_CHECKING:
+    from weave_cli.engine.api_types import ContainerDetails
 
 #: A label's name in a constraint, or in the template of the default rule.
 _REFERENCE: Final = re.compile(r'(?:\bLabel(?:Regex)?\(\s*\\?[`"]|\.Labels\s+\\?[`"]|\.Labels\.)([\w./-]+)')
@@ -21,7 +23,7 @@ _MAX_FILE_BYTES: Final = 1 << 20
 _DIRECTORY_MODE: Final = 1 << 31
 
 
-def _is_traefik(details: Facts) -> bool:
+def _is_traefik(details: ContainerDetails) -> bool:
     """Other readers of the socket must not withdraw routes. A container cannot change any of these."""
     config = details["Config"]
     title = (config.get("Labels") or {}).get("org.opencontainers.image.title")  # derived images inherit it
@@ -30,11 +32,11 @@ def _is_traefik(details: Facts) -> bool:
     return is_named or any(map(_PROVIDER_SETTING.search, _list_settings(details)))
 
 
-def _list_settings(details: Facts) -> list[str]:
+def _list_settings(details: ContainerDetails) -> list[str]:
     return [*(details.get("Args") or ()), *(details["Config"].get("Env") or ())]
 
 
-def list_used_labels(details: Facts, file_text: str = "") -> set[str]:
+def list_used_labels(details: ContainerDetails, file_text: str = "") -> set[str]:
     """Return the labels that a Traefik's arguments, environment and configuration file name."""
     if not _is_traefik(details):
         return set()
@@ -44,13 +46,13 @@ def list_used_labels(details: Facts, file_text: str = "") -> set[str]:
 def read_used_labels(client: Docker, container_id: str) -> tuple[str, ...]:
     """Like `list_used_labels`, with the file that Traefik would load. Raises DockerError."""
     with docker_errors(f"read Traefik's settings in container {container_id[:12]}"):
-        details = client.api.inspect_container(container_id)
+        details = cast("ContainerDetails", client.api.inspect_container(container_id))
         paths = _list_paths(details) if _is_traefik(details) else []
         texts = (_read_file(client, container_id, path) for path in paths)
         return tuple(sorted(list_used_labels(details, next(filter(None, texts), ""))))
 
 
-def _list_paths(details: Facts) -> list[str]:
+def _list_paths(details: ContainerDetails) -> list[str]:
     """Return the places where Traefik looks for its file, in its order."""
     variables = dict(entry.partition("=")[::2] for entry in details["Config"].get("Env") or ())
     home = variables.get("HOME", "/root")

@@ -24,8 +24,9 @@ from weave_cli.deploy.specs import find_option
 from weave_cli.deploy.systemd import services
 from weave_cli.deploy.systemd.service_units import DROP_IN, SOCKET_UNIT
 from weave_cli.engine import lookup
+from weave_cli.engine.api_types import ContainerDetails
 from weave_cli.engine.connection.client import Docker
-from weave_cli.engine.container_values import Facts, OurContainer
+from weave_cli.engine.container_values import OurContainer
 from weave_cli.host.system import systemd
 from weave_cli.host.system.avahi import list_avahi_mounts
 from weave_cli.host.system.identity import MACHINE_ID_PATHS
@@ -125,15 +126,15 @@ def _resolve(path: str) -> Path:
     return on_host(real_host_path(path))
 
 
-def _read_sources(details: Facts) -> dict[str, str]:
+def _read_sources(details: ContainerDetails) -> dict[str, str]:
     """Map the paths in a container to those on the host, as they were given at its creation."""
-    host_config = details.get("HostConfig") or {}
+    host_config = details.get("HostConfig", {})
     binds = (bind.split(":") for bind in host_config.get("Binds") or ())
     sources = {parts[1]: parts[0] for parts in binds if len(parts) > 1}
     return sources | {mount["Target"]: mount.get("Source", "") for mount in host_config.get("Mounts") or ()}
 
 
-def _find_mounted_socket(details: Facts, sources: Mapping[str, str]) -> str:
+def _find_mounted_socket(details: ContainerDetails, sources: Mapping[str, str]) -> str:
     prefix = f"DOCKER_HOST=unix://{DOCKER_DIRECTORY}/"
     for variable in details["Config"].get("Env") or ():
         if variable.startswith(prefix) and DOCKER_DIRECTORY in sources:

@@ -11,9 +11,9 @@ from docker.types import IPAMPool
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, PLUGIN_DRIVERS
 from weave_cli.deploy.address_pools import list_next_subnets
 from weave_cli.engine import gateway_network, lookup, networks
+from weave_cli.engine.api_types import NetworkRow
 from weave_cli.engine.connection.client import Docker, read_info
 from weave_cli.engine.connection.errors import QueryError
-from weave_cli.engine.container_values import Facts
 from weave_cli.engine.gateway_settings import HostSettings, is_isolated_by_weave
 from weave_cli.host.netlink.routes import list_routes
 
@@ -71,7 +71,7 @@ def _find_free_subnet(client: Docker) -> IPv4Network | None:
     return next(iter(list_next_subnets(read_info(client), map(str, used))), None)
 
 
-def list_subnets(rows: Iterable[Facts]) -> list[IPv4Network]:
+def list_subnets(rows: Iterable[NetworkRow]) -> list[IPv4Network]:
     """Return the IPv4 subnets of these Docker networks."""
     pools = (pool for row in rows for pool in gateway_network.list_pools(row, with_ipv6=False))
     return [IPv4Network(pool["Subnet"], strict=False) for pool in pools]

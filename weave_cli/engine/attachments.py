@@ -3,14 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from weave_cli.base.names import ALL_DRIVERS
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.container_values import SHORT_ID_LENGTH, STOPPED_STATUSES, read_endpoints, read_row_name
 from weave_cli.engine.docker_network import DockerNetwork, decode_network
-from weave_cli.engine.lookup import inspect_network, list_container_rows, list_network_rows, list_newest_rows
+from weave_cli.engine.lookup import (
+    inspect_network,
+    list_container_rows,
+    list_network_rows,
+    list_newest_rows,
+    map_network_members,
+)
 from weave_cli.engine.network_references import read_by_name
+
+if TYPE_CHECKING:
+    from weave_cli.engine.api_types import ContainerRow, Pool
 
 #: States of a container that runs, or that Docker is about to restart.
 RUNNING_STATES: Final = frozenset({"running", "paused", "restarting"})
@@ -74,7 +83,7 @@ def list_attachments(
     ]
 
 
-def _sample_stopped(client: Docker, networks: set[str], names: Mapping[str, str]) -> Iterator[dict[str, Any]]:
+def _sample_stopped(client: Docker, networks: set[str], names: Mapping[str, str]) -> Iterator[ContainerRow]:
     """Yield rows that include a stopped container of each network that has any."""
     while networks:
         # Before a container's first start, the filter matches only what the user has written.
@@ -94,7 +103,7 @@ def _sample_stopped(client: Docker, networks: set[str], names: Mapping[str, str]
 
 def has_endpoint(client: Docker, network_id: str, endpoint_id: str) -> bool:
     """Whether the network has this endpoint, even if its container is still starting. Calls no plugin."""
-    entries = ((inspect_network(client, network_id) or {}).get("Containers") or {}).values()
+    entries = map_network_members(client, network_id).values()
     return any(entry.get("EndpointID") == endpoint_id for entry in entries)
 
 
@@ -109,11 +118,12 @@ def read_resources_in_use(client: Docker, networks: Sequence[DockerNetwork]) -> 
     # A container that a power failure stopped still shows its address. The networks list starting ones.
     addresses = {endpoint.address for row in rows if row["Id"] in running for endpoint in read_endpoints(row)}
     for network in networks:
-        details = inspect_network(client, network.id) or {}
+        if not (details := inspect_network(client, network.id)):
+            continue
         for entry in (details.get("Containers") or {}).values():
             endpoints.add(entry.get("EndpointID") or "")
             addresses.add((entry.get("IPv4Address") or "").partition("/")[0])
-        for config in (details.get("IPAM") or {}).get("Config") or ():
+        for config in details.get("IPAM", {}).get("Config") or ():
             addresses.add(_read_real_gateway(config, network.driver))
             addresses.update((config.get("AuxiliaryAddresses") or {}).values())
     return ResourcesInUse(
@@ -121,7 +131,7 @@ def read_resources_in_use(client: Docker, networks: Sequence[DockerNetwork]) -> 
     )
 
 
-def _read_real_gateway(config: Mapping[str, Any], driver: str) -> str:
+def _read_real_gateway(config: Pool, driver: str) -> str:
     """Return a pool's gateway, unless it is the plugin's placeholder, the network address.
 
     The placeholder is never allocated, but the same address can have leaked from a larger subnet. Other

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import PurePosixPath
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from weave_cli.base.error_codes import Code, ExitStatus
 from weave_cli.base.errors import DockerError
@@ -19,6 +19,17 @@ from weave_cli.base.names import (
     WAIT_MOUNTS,
     WAIT_PROGRAM,
 )
+
+if TYPE_CHECKING:
+    from weave_cli.engine.api_types import (
+        AnyContainer,
+        ContainerConfig,
+        ContainerDetails,
+        ContainerRow,
+        ContainerState,
+        EndpointSettings,
+        NetworkRow,
+    )
 
 SHORT_ID_LENGTH: Final = 12
 CONTAINER_ID: Final = re.compile(r"[0-9a-f]{64}")
@@ -37,9 +48,6 @@ _ZERO_TIME: Final = "0001-01-01"
 MAC_OPTION: Final = "com.docker.network.endpoint.macaddress"
 #: Endpoint option for the interface name in the container (`interface_name` in Compose). Docker 28 and later.
 INTERFACE_NAME_OPTION: Final = "com.docker.network.endpoint.ifname"
-
-#: The output of `docker inspect` for one container.
-Facts = Mapping[str, Any]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -184,7 +192,7 @@ class NotRunningError(DockerError):
     code = Code.CONTAINER_NOT_RUNNING
 
 
-def read_our_container(details: Facts | None) -> OurContainer | None:
+def read_our_container(details: ContainerDetails | None) -> OurContainer | None:
     """Parse a daemon's container; None if it is missing or is the resumer, which stands in for it."""
     if details is None:
         return None
@@ -202,13 +210,13 @@ def read_our_container(details: Facts | None) -> OurContainer | None:
         restart_count=int(details.get("RestartCount") or 0),
         image_id=str(details.get("Image") or ""),
         content=labels.get(CONTENT_LABEL, ""),
-        restart_policy=(details.get("HostConfig") or {}).get("RestartPolicy") or {},
+        restart_policy=details.get("HostConfig", {}).get("RestartPolicy", {}),
         labels=labels,
         started_at=details["State"].get("StartedAt") or "",
     )
 
 
-def read_running(details: Facts | None) -> RunningContainer | None:
+def read_running(details: ContainerDetails | None) -> RunningContainer | None:
     if details is None or not details["State"].get("Pid"):
         return None
     config = details["Config"]
@@ -240,7 +248,7 @@ def read_running(details: Facts | None) -> RunningContainer | None:
     )
 
 
-def _read_exposed_ports(details: Facts) -> tuple[str, ...]:
+def _read_exposed_ports(details: ContainerDetails) -> tuple[str, ...]:
     """Docker before 29 keeps a port as the client wrote it, and Compose 2 omits the default protocol."""
     ports = [
         *(details["Config"].get("ExposedPorts") or ()),
@@ -249,7 +257,7 @@ def _read_exposed_ports(details: Facts) -> tuple[str, ...]:
     return tuple(dict.fromkeys(port.lower() if "/" in port else f"{port}/tcp" for port in ports))
 
 
-def _is_compose_hook(details: Facts) -> bool:
+def _is_compose_hook(details: ContainerDetails) -> bool:
     labels = details["Config"].get("Labels") or {}
     project, service = (labels.get(f"com.docker.compose.{key}") for key in ("project", "service"))
     if not project or not service or "com.docker.compose.oneoff" in labels:
@@ -257,7 +265,7 @@ def _is_compose_hook(details: Facts) -> bool:
     return "com.docker.compose.hook" in labels or _resembles_unlabelled_hook(details, service)
 
 
-def _resembles_unlabelled_hook(details: Facts, service: str) -> bool:
+def _resembles_unlabelled_hook(details: ContainerDetails, service: str) -> bool:
     """Whether a container has the settings that Compose 5.3 to 5.5.0 give to every hook.
 
     Their hooks have only the labels that any container inherits from an image that Compose has built.
@@ -277,45 +285,51 @@ def _resembles_unlabelled_hook(details: Facts, service: str) -> bool:
     )
 
 
-def _read_health(state: Facts) -> str:
+def _read_health(state: ContainerState) -> str:
     """Docker calls a paused container unhealthy if it has a health check."""
     if state.get("Paused"):
         return "paused"
     if _is_health_presumed(state):
         return "healthy"
-    status = (state.get("Health") or {}).get("Status")
+    status = state.get("Health", {}).get("Status")
     return str(status) if status in ("starting", "healthy", "unhealthy") else ""
 
 
-def _is_health_presumed(state: Facts) -> bool:
+def _is_health_presumed(state: ContainerState) -> bool:
     """Whether Docker calls a container unhealthy although its last check passed, as it does after a pause."""
-    health = state.get("Health") or {}
-    if state.get("Paused") or health.get("Status") != "unhealthy" or not health.get("Log"):
+    health = state.get("Health")
+    log = health.get("Log") if health and health["Status"] == "unhealthy" else None
+    if state.get("Paused") or not log:
         return False
-    last = health["Log"][-1]
+    last = log[-1]
     if last["ExitCode"] != 0:
         return False
     # The log also has the checks from before a restart.
     return datetime.fromisoformat(last["Start"]) >= datetime.fromisoformat(state["StartedAt"])
 
 
-def has_restart_policy(details: Facts) -> bool:
-    return (((details.get("HostConfig") or {}).get("RestartPolicy") or {}).get("Name") or "no") != "no"
+def list_config_words(config: ContainerConfig) -> list[str]:
+    """The arguments of a container's command, and its variables."""
+    return [*(config.get("Entrypoint") or ()), *(config.get("Cmd") or ()), *(config.get("Env") or ())]
 
 
-def read_networks(details: Facts) -> Mapping[str, Facts]:
+def has_restart_policy(details: ContainerDetails) -> bool:
+    return (details.get("HostConfig", {}).get("RestartPolicy", {}).get("Name") or "no") != "no"
+
+
+def read_networks(details: AnyContainer) -> Mapping[str, EndpointSettings]:
     """A container's networks by name, from `docker inspect` or a row of `docker ps`.
 
     After `--net=SHORT_ID --ip=...`, Docker lists the endpoint under that ID too. This copy is left out.
     """
-    entries = (details.get("NetworkSettings") or {}).get("Networks") or {}
+    entries = details.get("NetworkSettings", {}).get("Networks") or {}
     ids = {key: entry.get("NetworkID") or "" for key, entry in entries.items()}
     named = {network_id for key, network_id in ids.items() if not network_id.startswith(key)}
     copies = {key for key, network_id in ids.items() if network_id.startswith(key) and network_id in named}
     return {key: entry for key, entry in entries.items() if key not in copies}
 
 
-def read_row_name(row: Facts) -> str:
+def read_row_name(row: ContainerRow) -> str:
     """Return a container's own name from its row in Docker's list.
 
     A linked container also has names of the form `/PARENT/ALIAS`.
@@ -323,12 +337,16 @@ def read_row_name(row: Facts) -> str:
     return next((name[1:] for name in row.get("Names") or () if name.count("/") == 1), "")
 
 
-def mounts_from(row: Facts, directory: str) -> bool:
+def read_labels(row: ContainerRow | NetworkRow) -> Mapping[str, str]:
+    return row["Labels"] or {}
+
+
+def mounts_from(row: AnyContainer, directory: str) -> bool:
     sources = (PurePosixPath(mount.get("Source") or "") for mount in row.get("Mounts") or ())
     return any(source.is_relative_to(directory) for source in sources)
 
 
-def read_endpoints(details: Facts) -> tuple[NetworkEndpoint, ...]:
+def read_endpoints(details: AnyContainer) -> tuple[NetworkEndpoint, ...]:
     return tuple(
         NetworkEndpoint(
             id=entry.get("EndpointID") or "",
@@ -347,7 +365,7 @@ def read_endpoints(details: Facts) -> tuple[NetworkEndpoint, ...]:
     )
 
 
-def require_running(details: Facts | None, name: str) -> RunningContainer:
+def require_running(details: ContainerDetails | None, name: str) -> RunningContainer:
     """Parse a running container. Raises NotRunningError if it is stopped, DockerError if it is missing."""
     if details is None:
         raise no_such_container(name)

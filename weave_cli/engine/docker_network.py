@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from docker.types import IPAMConfig, IPAMPool
 
@@ -13,6 +13,9 @@ from weave_cli.base.names import ISOLATED_OPTION, LABEL, MESH_DRIVER
 from weave_cli.net.addresses import is_ipv6
 from weave_cli.net.container_isolation import ISOLATE_CONTAINERS, isolates_containers
 from weave_cli.net.ip_ranges import find_ip_range
+
+if TYPE_CHECKING:
+    from weave_cli.engine.api_types import NetworkRow
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -36,7 +39,7 @@ class DockerNetwork:
         return self.driver == MESH_DRIVER and LABEL in self.labels
 
 
-def decode_network(row: Mapping[str, Any]) -> DockerNetwork:
+def decode_network(row: NetworkRow) -> DockerNetwork:
     """Read a row of Docker's network list."""
     subnets = list_subnets(row)
     return DockerNetwork(
@@ -48,14 +51,14 @@ def decode_network(row: Mapping[str, Any]) -> DockerNetwork:
         options=row.get("Options") or {},
         labels=row.get("Labels") or {},
         id=row["Id"],
-        address_driver=(row.get("IPAM") or {}).get("Driver") or "",
+        address_driver=row.get("IPAM", {}).get("Driver") or "",
         scope=row.get("Scope") or "",
     )
 
 
-def list_subnets(row: Mapping[str, Any]) -> list[str]:
+def list_subnets(row: NetworkRow) -> list[str]:
     """The subnets in a row of the network list."""
-    return [pool["Subnet"] for pool in (row.get("IPAM") or {}).get("Config") or () if pool.get("Subnet")]
+    return [pool["Subnet"] for pool in row.get("IPAM", {}).get("Config") or () if pool.get("Subnet")]
 
 
 def encode_network(network: DockerNetwork) -> dict[str, Any]:

@@ -9,12 +9,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from enum import Enum, auto
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from weave_cli import __version__
 from weave_cli.base.escaping import join_words
 from weave_cli.base.go_booleans import TRUE_VALUES
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, LABEL, MTU_OPTION
+
+if TYPE_CHECKING:
+    from weave_cli.engine.api_types import NetworkDetails
 
 NAME_OPTION: Final = "com.docker.network.bridge.name"
 BINDING_OPTION: Final = "com.docker.network.bridge.host_binding_ipv4"
@@ -67,26 +70,26 @@ class HostSettings(NamedTuple):
     uplink_mtu: int
 
 
-def find_creator(bridge: Mapping[str, Any]) -> Creator:
+def find_creator(bridge: NetworkDetails) -> Creator:
     """Tell from an inspected bridge who created it. A swarm's bridge counts as Docker's."""
     labels = bridge.get("Labels") or {}
     if LABEL in labels and REPLACED_LABEL not in labels:
         return Creator.WEAVE
     # `docker network create` always sends IPAM options, even if there are none.
-    has_ipam_options = (bridge.get("IPAM") or {}).get("Options") is not None
+    has_ipam_options = bridge.get("IPAM", {}).get("Options") is not None
     is_customized = labels or has_ipam_options or bridge.get("EnableIPv6") or bridge.get("Internal")
     return Creator.OPERATOR if is_customized or read_options(bridge) != _SET_BY_DOCKER else Creator.DOCKER
 
 
-def read_options(bridge: Mapping[str, Any]) -> dict[str, str]:
+def read_options(bridge: NetworkDetails) -> dict[str, str]:
     """Return the driver options, except the two that newer engines list for every network."""
     options = bridge.get("Options") or {}
     return {key: value for key, value in options.items() if key not in (_IPV4_OPTION, IPV6_OPTION)}
 
 
-def list_routed_subnets(bridge: Mapping[str, Any]) -> list[str]:
+def list_routed_subnets(bridge: NetworkDetails) -> list[str]:
     """Return the subnets whose containers reach other machines through this host."""
-    pools = (bridge.get("IPAM") or {}).get("Config") or ()
+    pools = bridge.get("IPAM", {}).get("Config") or ()
     has_other_gateway = any("DefaultGatewayIPv4" in (pool.get("AuxiliaryAddresses") or ()) for pool in pools)
     if (
         bridge.get("Internal")
@@ -97,17 +100,17 @@ def list_routed_subnets(bridge: Mapping[str, Any]) -> list[str]:
     return [pool["Subnet"] for pool in pools if bridge.get("EnableIPv6") or ":" not in pool["Subnet"]]
 
 
-def asks_for_nat(bridge: Mapping[str, Any], *, ipv6: bool) -> bool:
+def asks_for_nat(bridge: NetworkDetails, *, ipv6: bool) -> bool:
     options = {**_BUILT_IN, **read_options(bridge)}
     mode = options[f"com.docker.network.bridge.gateway_mode_ipv{6 if ipv6 else 4}"]
     return options[_MASQUERADE_OPTION] in TRUE_VALUES and mode.startswith("nat")
 
 
-def is_isolated_by_docker(bridge: Mapping[str, Any]) -> bool:
+def is_isolated_by_docker(bridge: NetworkDetails) -> bool:
     return read_options(bridge).get(ICC_OPTION) == "false"
 
 
-def is_isolated_by_weave(bridge: Mapping[str, Any]) -> bool:
+def is_isolated_by_weave(bridge: NetworkDetails) -> bool:
     """Whether the bridge relies on the rules of host/firewall/gateway_isolation.py."""
     return find_creator(bridge) is Creator.WEAVE and read_options(bridge).get(ICC_OPTION) == "true"
 
@@ -132,7 +135,7 @@ def format_creation(
     return join_words(["docker", "network", "create", *arguments, *settings, DOCKER_GATEWAY_BRIDGE])
 
 
-def list_differences(bridge: Mapping[str, Any], settings: HostSettings) -> list[Difference]:
+def list_differences(bridge: NetworkDetails, settings: HostSettings) -> list[Difference]:
     """Return where the bridge departs from the settings. Options that the operator gave it take priority."""
     own = read_options(bridge)
     actual = {**_BUILT_IN, **own}

@@ -11,10 +11,13 @@ from collections.abc import Callable, Collection, Iterable
 from concurrent.futures import FIRST_COMPLETED, Future, wait
 from contextlib import suppress
 from threading import Thread
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from weave_cli.base.clock import read_steady
 from weave_cli.engine.connection.errors import QueryError
+
+if TYPE_CHECKING:
+    from weave_cli.engine.api_types import ContainerDetails
 
 #: The next container is inspected after this time, even if the previous one has not responded.
 STAGGER_S: Final = 0.015
@@ -27,20 +30,21 @@ _SLOW_FACTOR: Final = 4
 #: With more pending requests, the engine is probably overloaded, so further ones are sent slowly.
 _MANY_PENDING: Final = 32
 
-Details = dict[str, Any] | None
-
 
 class _Request(NamedTuple):
     sent_at: float
-    response: Future[Details]
+    response: Future[ContainerDetails | None]
 
 
 _pending: dict[str, _Request] = {}
 
 
 def inspect_each(
-    inspect: Callable[[str], Details], ids: Iterable[str], probe: Callable[[], object], limit_s: float
-) -> dict[str, Details]:
+    inspect: Callable[[str], ContainerDetails | None],
+    ids: Iterable[str],
+    probe: Callable[[], object],
+    limit_s: float,
+) -> dict[str, ContainerDetails | None]:
     """Return the results of `inspect` by ID, without those of busy containers. Raises its errors.
 
     probe: makes a request that needs no lock, to find out whether the whole engine is slow.
@@ -58,7 +62,7 @@ def inspect_each(
     return {key: request.response.result() for key, request in requests.items() if request.response.done()}
 
 
-def _send(inspect: Callable[[str], Details], container_id: str) -> _Request:
+def _send(inspect: Callable[[str], ContainerDetails | None], container_id: str) -> _Request:
     request = _Request(read_steady(), Future())
 
     def run() -> None:
@@ -77,7 +81,7 @@ def _send(inspect: Callable[[str], Details], container_id: str) -> _Request:
     return request
 
 
-def _wait_while_responding(responses: set[Future[Details]]) -> None:
+def _wait_while_responding(responses: set[Future[ContainerDetails | None]]) -> None:
     """Wait for an engine that is working through a backlog, as on a slow disk, which the probe bypasses."""
     while done := wait(responses, SHORT_WAIT_S, FIRST_COMPLETED).done:
         responses -= done

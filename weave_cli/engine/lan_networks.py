@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
+from weave_cli.engine.api_types import NetworkRow
 from weave_cli.engine.connection.client import Docker
-from weave_cli.engine.container_values import SHORT_ID_LENGTH, Facts, read_row_name
+from weave_cli.engine.container_values import SHORT_ID_LENGTH, read_row_name
 from weave_cli.engine.lookup import list_container_rows, list_network_rows
 from weave_cli.engine.network_references import list_joined
 
@@ -13,7 +14,7 @@ from weave_cli.engine.network_references import list_joined
 LAN_DRIVERS: Final = ("macvlan", "ipvlan")
 
 
-def is_lan(network: Facts) -> bool:
+def is_lan(network: NetworkRow) -> bool:
     """Whether the network gives its containers a default route that bypasses the host."""
     return network["Driver"] in LAN_DRIVERS and not network.get("Internal")
 
@@ -36,5 +37,5 @@ def map_multicast_lan_members(docker: Docker) -> dict[str, set[str]]:
     return {name: network_ids for name, network_ids in joined.items() if network_ids & lans}
 
 
-def _has_multicast(network: Facts) -> bool:
+def _has_multicast(network: NetworkRow) -> bool:
     return (network.get("Options") or {}).get("ipvlan_mode") not in ("l3", "l3s")

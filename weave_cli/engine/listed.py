@@ -4,17 +4,15 @@ from __future__ import annotations
 
 import re
 from datetime import UTC, datetime
+from typing import TYPE_CHECKING
 
-from weave_cli.engine.container_values import (
-    Facts,
-    RunningContainer,
-    is_wrapper,
-    read_endpoints,
-    read_row_name,
-)
+from weave_cli.engine.container_values import RunningContainer, is_wrapper, read_endpoints, read_row_name
+
+if TYPE_CHECKING:
+    from weave_cli.engine.api_types import ContainerRow
 
 
-def read_listed(row: Facts) -> RunningContainer:
+def read_listed(row: ContainerRow) -> RunningContainer:
     """Parse the row of a running container. It lacks the PID, hostname, aliases, links and stop signal."""
     labels = row.get("Labels") or {}
     health = re.search(r"\((?:health: )?(starting|healthy|unhealthy|Paused)\)", row.get("Status") or "")

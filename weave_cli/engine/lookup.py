@@ -12,7 +12,7 @@ from contextlib import suppress
 from copy import copy
 from functools import lru_cache, partial
 from http import HTTPStatus
-from typing import Any, Final, NamedTuple, cast
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 from urllib.parse import quote
 
 from docker import APIClient
@@ -27,7 +27,6 @@ from weave_cli.engine.connection.errors import QueryError, UnexpectedResponseErr
 from weave_cli.engine.connection.sdk import send_request
 from weave_cli.engine.container_values import (
     SHORT_ID_LENGTH,
-    Facts,
     OurContainer,
     RunningContainer,
     is_wrapper,
@@ -40,6 +39,15 @@ from weave_cli.engine.container_values import (
 from weave_cli.engine.inspections import BUSY_AFTER_S, inspect_each
 from weave_cli.engine.managed_spec import ManagedPlugin, read_managed
 
+if TYPE_CHECKING:
+    from weave_cli.engine.api_types import (
+        ContainerDetails,
+        ContainerRow,
+        NetworkDetails,
+        NetworkMember,
+        NetworkRow,
+    )
+
 log = logging.getLogger(__name__)
 
 _UNUSED_ID: Final = "0" * 64
@@ -48,8 +56,8 @@ _UNUSED_ID: Final = "0" * 64
 class Inspected(NamedTuple):
     """The result of `inspect_rows`."""
 
-    details: list[dict[str, Any]]
-    busy: list[Facts]
+    details: list[ContainerDetails]
+    busy: list[ContainerRow]
     """The rows of the containers that did not respond. They still exist."""
 
     @property
@@ -68,7 +76,7 @@ def _inspect(
     return None
 
 
-def _list(docker: Docker | Settings, what: str, read: Callable[[APIClient], object]) -> list[dict[str, Any]]:
+def _list(docker: Docker | Settings, what: str, read: Callable[[APIClient], object]) -> list[Any]:
     """Return the rows that `read` lists."""
     with docker_api(docker, f"list {what}") as api:
         if not isinstance(rows := read(api), list):
@@ -76,12 +84,18 @@ def _list(docker: Docker | Settings, what: str, read: Callable[[APIClient], obje
         return rows
 
 
-def inspect_container(docker: Docker | Settings, name_or_id: str) -> dict[str, Any] | None:
+def _inspect_container(
+    docker: Docker | Settings, name: str, read: Callable[[APIClient], object]
+) -> ContainerDetails | None:
+    return cast("ContainerDetails | None", _inspect(docker, f"container {name}", read))
+
+
+def inspect_container(docker: Docker | Settings, name_or_id: str) -> ContainerDetails | None:
     """Inspect a container by name, ID or ID prefix; None if it does not exist."""
-    return _inspect(docker, f"container {name_or_id}", lambda api: api.inspect_container(name_or_id))
+    return _inspect_container(docker, name_or_id, lambda api: api.inspect_container(name_or_id))
 
 
-def inspect_when_unlocked(docker: Docker | Settings, container_id: str) -> dict[str, Any] | None:
+def inspect_when_unlocked(docker: Docker | Settings, container_id: str) -> ContainerDetails | None:
     """Inspect a container without a timeout. A repeated request would wait in Docker next to the first."""
 
     def read(api: APIClient) -> object:
@@ -89,11 +103,11 @@ def inspect_when_unlocked(docker: Docker | Settings, container_id: str) -> dict[
         unlimited.timeout = cast(int, None)
         return unlimited.inspect_container(container_id)
 
-    return _inspect(docker, f"container {container_id}", read)
+    return _inspect_container(docker, container_id, read)
 
 
 def inspect_rows(
-    docker: Docker | Settings, rows: Iterable[Facts], *, limit_s: float = BUSY_AFTER_S
+    docker: Docker | Settings, rows: Iterable[ContainerRow], *, limit_s: float = BUSY_AFTER_S
 ) -> Inspected:
     """Inspect the containers in these rows of `docker ps`, and pass the busy ones to `note_busy`."""
     by_id = {row["Id"]: row for row in rows}
@@ -105,7 +119,7 @@ def inspect_rows(
     return Inspected(list(filter(None, results.values())), busy)
 
 
-def inspect_listed(docker: Docker | Settings, container_id: str) -> dict[str, Any] | None:
+def inspect_listed(docker: Docker | Settings, container_id: str) -> ContainerDetails | None:
     """Inspect one of many containers; None if it is gone, or so damaged that Docker cannot inspect it.
 
     Such a container must not stop the work on the others. Errors that concern them all are still raised.
@@ -129,13 +143,13 @@ def list_container_rows(
     *,
     all: bool = False,  # noqa: A002 - named as in Docker's API
     filters: Mapping[str, str | Sequence[str]] | None = None,
-) -> list[dict[str, Any]]:
+) -> list[ContainerRow]:
     """Return the rows of `docker ps`, newest first. `all` includes stopped containers."""
     lists = _to_lists(filters or {})
     return _list(docker, "containers", lambda api: api.containers(all=all, filters=lists))
 
 
-def find_container_row(docker: Docker | Settings, name: str) -> dict[str, Any] | None:
+def find_container_row(docker: Docker | Settings, name: str) -> ContainerRow | None:
     """Return the row of the container with this name or ID, running or not.
 
     Unlike `inspect`, this does not take a name such as `db` for the start of an ID.
@@ -150,7 +164,7 @@ def find_container_row(docker: Docker | Settings, name: str) -> dict[str, Any] |
 
 def list_newest_rows(
     docker: Docker | Settings, /, count: int, **filters: str | Sequence[str]
-) -> list[dict[str, Any]]:
+) -> list[ContainerRow]:
     """Return the rows of `docker ps --last COUNT`, which include stopped containers."""
     lists = _to_lists(filters)
     return _list(docker, "containers", lambda api: api.containers(all=True, limit=count, filters=lists))
@@ -176,7 +190,8 @@ def get_running(docker: Docker | Settings, name_or_id: str) -> RunningContainer:
 
 def refresh_running(docker: Docker | Settings, container: RunningContainer) -> RunningContainer:
     """Like `get_running`, but return the container as it was if it is busy. For callers that hold a lock."""
-    inspected = inspect_rows(docker, [{"Id": container.id, "Names": [f"/{container.name}"]}])
+    row = cast("ContainerRow", {"Id": container.id, "Names": [f"/{container.name}"]})  # no other key is read
+    inspected = inspect_rows(docker, [row])
     return container if inspected.busy else require_running(next(iter(inspected.details), None), container.id)
 
 
@@ -240,14 +255,21 @@ def read_image_environment(docker: Docker | Settings, name: str) -> tuple[str, .
     return tuple((details.get("Config") or {}).get("Env") or ())
 
 
-def list_network_rows(docker: Docker | Settings) -> list[dict[str, Any]]:
+def list_network_rows(docker: Docker | Settings) -> list[NetworkRow]:
     """Return the rows of `docker network ls`. Docker does not call the plugin for this."""
     return _list(docker, "networks", lambda api: api.networks())
 
 
-def inspect_network(docker: Docker | Settings, name_or_id: str) -> dict[str, Any] | None:
+def inspect_network(docker: Docker | Settings, name_or_id: str) -> NetworkDetails | None:
     """Inspect a network; None if it does not exist. Raises QueryError if the name is ambiguous."""
-    return _inspect(docker, f"network {name_or_id}", lambda api: api.inspect_network(name_or_id))
+    details = _inspect(docker, f"network {name_or_id}", lambda api: api.inspect_network(name_or_id))
+    return cast("NetworkDetails | None", details)
+
+
+def map_network_members(docker: Docker | Settings, name_or_id: str) -> Mapping[str, NetworkMember]:
+    """Return the endpoints of a network, usually by container ID; none if it does not exist."""
+    network = inspect_network(docker, name_or_id)
+    return (network.get("Containers") or {}) if network else {}
 
 
 def find_managed(docker: Docker | Settings) -> ManagedPlugin | None:

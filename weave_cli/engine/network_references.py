@@ -7,9 +7,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from weave_cli.engine.container_values import Facts, read_networks
+from weave_cli.engine.container_values import read_networks
+
+if TYPE_CHECKING:
+    from weave_cli.engine.api_types import AnyContainer, EndpointSettings
 
 _ID_PREFIX: Final = re.compile("[0-9a-f]{1,64}")
 
@@ -26,7 +29,7 @@ def find_network_id(reference: str, names: Mapping[str, str]) -> str | None:
     return matches[0] if len(matches) == 1 else None
 
 
-def list_joined(container: Facts, names: Mapping[str, str]) -> list[tuple[str, Facts]]:
+def list_joined(container: AnyContainer, names: Mapping[str, str]) -> list[tuple[str, EndpointSettings]]:
     """Return the network ID and settings of each endpoint. Docker fills in the ID only at the first start."""
     return [
         (network_id, entry)
@@ -35,7 +38,7 @@ def list_joined(container: Facts, names: Mapping[str, str]) -> list[tuple[str, F
     ]
 
 
-def read_by_name(container: Facts, names: Mapping[str, str]) -> dict[str, Facts]:
+def read_by_name(container: AnyContainer, names: Mapping[str, str]) -> dict[str, EndpointSettings]:
     """Return the settings of each endpoint by its network's name. A removed network keeps its key."""
     return {
         names.get(entry.get("NetworkID") or find_network_id(key, names) or "", key): entry
@@ -43,13 +46,13 @@ def read_by_name(container: Facts, names: Mapping[str, str]) -> dict[str, Facts]
     }
 
 
-def is_created_on(container: Facts, network: str) -> bool:
+def is_created_on(container: AnyContainer, network: str) -> bool:
     """Whether the container's network mode refers to the network of this name, which may be gone."""
     names = {entry.get("NetworkID") or key: key for key, entry in read_networks(container).items()}
     return names.get(find_network_id(read_mode(container), names) or "") == network
 
 
-def is_pinned_to_removed(container: Facts, names: Mapping[str, str]) -> bool:
+def is_pinned_to_removed(container: AnyContainer, names: Mapping[str, str]) -> bool:
     """Whether the container's network mode is the ID, or the start of the ID, of a removed network."""
     mode = read_mode(container)
     entries = read_networks(container)
@@ -59,6 +62,6 @@ def is_pinned_to_removed(container: Facts, names: Mapping[str, str]) -> bool:
     return any(not entry.get("NetworkID") or is_created_on(container, key) for key, entry in entries.items())
 
 
-def read_mode(container: Facts) -> str:
+def read_mode(container: AnyContainer) -> str:
     """Return the first `--network` of a container, as the user wrote it."""
     return (container.get("HostConfig") or {}).get("NetworkMode") or ""

@@ -10,16 +10,19 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from http import HTTPStatus
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from docker.errors import NotFound
 
 from weave_cli.base.names import PLUGIN_DRIVERS, SWARM_DRIVER
 from weave_cli.engine import lookup
 from weave_cli.engine.connection.client import Docker, docker_errors, ignoring_error
-from weave_cli.engine.container_values import Facts, read_endpoints, read_row_name
+from weave_cli.engine.container_values import read_endpoints, read_row_name
 from weave_cli.engine.docker_network import DockerNetwork, decode_network, encode_network
 from weave_cli.engine.lookup import list_container_rows, list_network_rows
+
+if TYPE_CHECKING:
+    from weave_cli.engine.api_types import NetworkDetails
 
 #: Docker has no error code for this case, only this text.
 _NOT_CONNECTED: Final = "is not connected"
@@ -100,7 +103,7 @@ def _read_networks(client: Docker, ids: Iterable[str], drivers: Collection[str])
     )
 
 
-def list_stopped(client: Docker, network: Facts) -> tuple[str, ...]:
+def list_stopped(client: Docker, network: NetworkDetails) -> tuple[str, ...]:
     """Names of the containers that need an inspected network, but had no endpoint on it.
 
     Their state does not matter: one in a restart loop is `restarting`, and may be running a moment later.
@@ -119,7 +122,7 @@ def _map_members(client: Docker) -> Mapping[str, Mapping[str, str]]:
     return members
 
 
-def _select_stopped(members: Mapping[str, Mapping[str, str]], network: Facts) -> tuple[str, ...]:
+def _select_stopped(members: Mapping[str, Mapping[str, str]], network: NetworkDetails) -> tuple[str, ...]:
     attached = network.get("Containers") or {}
     return tuple(sorted(name for key, name in members.get(network["Id"], {}).items() if key not in attached))
 

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, Final, NamedTuple
+from collections.abc import Iterator, Sequence
+from typing import Final, NamedTuple
 
 from weave_cli.base.docker_service import RESTART_COST, find_docker_service
 from weave_cli.base.fixes import Fix, advise, decide
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, MTU_OPTION
 from weave_cli.engine import gateway_network, lookup, networks
+from weave_cli.engine.api_types import ContainerDetails, NetworkDetails
 from weave_cli.engine.connection.client import Docker, read_engine_facts
-from weave_cli.engine.container_values import Facts
 from weave_cli.engine.gateway_settings import (
     BINDING_OPTION,
     ICC_OPTION,
@@ -43,7 +43,7 @@ class GatewayAdvice(NamedTuple):
     """Running containers are more exposed than on an ordinary bridge, or lose large packets."""
 
 
-def find_advice(client: Docker, bridge: Mapping[str, Any], settings: HostSettings) -> GatewayAdvice | None:
+def find_advice(client: Docker, bridge: NetworkDetails, settings: HostSettings) -> GatewayAdvice | None:
     """None if the bridge follows the settings, or will be replaced before the next container joins it."""
     differences = list_differences(bridge, settings)
     if _hinders_swarm(client, bridge):
@@ -88,12 +88,12 @@ def find_advice(client: Docker, bridge: Mapping[str, Any], settings: HostSetting
     )
 
 
-def _hinders_swarm(client: Docker, bridge: Mapping[str, Any]) -> bool:
+def _hinders_swarm(client: Docker, bridge: NetworkDetails) -> bool:
     """Whether the host has joined a swarm since the bridge was created."""
     return is_isolated_by_weave(bridge) and read_engine_facts(client).is_in_swarm
 
 
-def _name(container: Facts) -> str:
+def _name(container: ContainerDetails) -> str:
     return str(container["Name"]).removeprefix("/")
 
 
@@ -103,12 +103,12 @@ def _describe(difference: Difference) -> str:
 
 def _has_mtu_setting(client: Docker, settings: HostSettings) -> bool:
     """Whether Docker has a default MTU for new bridges, or one for docker0 that fits the uplink."""
-    docker0 = lookup.inspect_network(client, "bridge") or {}
-    docker0_mtu = parse_mtu(read_options(docker0).get(MTU_OPTION, ""))
+    docker0 = lookup.inspect_network(client, "bridge")
+    docker0_mtu = parse_mtu(read_options(docker0).get(MTU_OPTION, "") if docker0 else "")
     return MTU_OPTION in settings.defaults or docker0_mtu <= settings.uplink_mtu
 
 
-def _list_ports(container: Facts, binding: Difference | None) -> Iterator[str]:
+def _list_ports(container: ContainerDetails, binding: Difference | None) -> Iterator[str]:
     """Yield the published ports. If the default address differs, only those that were given no address."""
     requested = container["HostConfig"].get("PortBindings") or {}
     for port, published in sorted((container["NetworkSettings"].get("Ports") or {}).items()):
@@ -121,7 +121,7 @@ def _list_ports(container: Facts, binding: Difference | None) -> Iterator[str]:
 
 
 def _describe_fix(
-    client: Docker, bridge: Mapping[str, Any], members: Sequence[Facts], settings: HostSettings
+    client: Docker, bridge: NetworkDetails, members: Sequence[ContainerDetails], settings: HostSettings
 ) -> Fix:
     """Take all containers off the bridge, recreate it, and bring them back."""
     tasks = [member for member in members if _SWARM_TASK_LABEL in (member["Config"].get("Labels") or {})]
@@ -141,13 +141,13 @@ def _describe_fix(
     return advise_on_vacating(client, bridge, "; ".join(steps), cost=cost)
 
 
-def _list_ingress(client: Docker, bridge: Facts) -> list[str]:
+def _list_ingress(client: Docker, bridge: NetworkDetails) -> list[str]:
     """Return the names of the endpoints of the swarm's routing mesh."""
     endpoints = (bridge.get("Containers") or {}) if read_engine_facts(client).is_in_swarm else {}
     return [entry["Name"] for key, entry in endpoints.items() if key.endswith("-sbox")]
 
 
-def advise_on_vacating(client: Docker, bridge: Facts, change: str, *, cost: str) -> Fix:
+def advise_on_vacating(client: Docker, bridge: NetworkDetails, change: str, *, cost: str) -> Fix:
     """Take all containers off the bridge, run `change`, and bring them back."""
     endpoints = bridge.get("Containers") or {}
     rows = [row for row in lookup.list_container_rows(client, all=True) if row["Id"] in endpoints]
@@ -167,7 +167,7 @@ def advise_on_vacating(client: Docker, bridge: Facts, change: str, *, cost: str)
 
 
 def _list_direct_members(
-    client: Docker, bridge: Facts, members: Sequence[Facts]
+    client: Docker, bridge: NetworkDetails, members: Sequence[ContainerDetails]
 ) -> Iterator[tuple[str, str]]:
     """Yield the containers that refer to the bridge even when stopped, each with its connect command."""
     for member in members:
@@ -177,7 +177,7 @@ def _list_direct_members(
         yield name, f"docker network connect {DOCKER_GATEWAY_BRIDGE} {name}"
 
 
-def _describe_creation(bridge: Mapping[str, Any], settings: HostSettings, *, by_weave: bool) -> str:
+def _describe_creation(bridge: NetworkDetails, settings: HostSettings, *, by_weave: bool) -> str:
     """Return the command for a bridge with the same subnets. Docker adds its default options."""
     options = choose_options(settings, by_weave=by_weave)
     labels = None
@@ -185,7 +185,8 @@ def _describe_creation(bridge: Mapping[str, Any], settings: HostSettings, *, by_
         outdated = {difference.option for difference in list_differences(bridge, settings)}
         options |= {key: value for key, value in read_options(bridge).items() if key not in outdated}
         labels = bridge.get("Labels") or {}
-    arguments = [flag for flag, key in (("--ipv6", "EnableIPv6"), ("--internal", "Internal")) if bridge[key]]
+    switches = {"--ipv6": bridge["EnableIPv6"], "--internal": bridge["Internal"]}
+    arguments = [flag for flag, is_on in switches.items() if is_on]
     for pool in gateway_network.list_pools(bridge, with_ipv6=True):
         # Older engines show an IPv6 gateway with its prefix length.
         values = {**pool, "Gateway": (pool.get("Gateway") or "").partition("/")[0]}

@@ -7,7 +7,7 @@ from typing import NamedTuple
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.fixes import Fix, advise, decide
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
-from weave_cli.engine.container_values import Facts
+from weave_cli.engine.api_types import NetworkDetails
 from weave_cli.engine.gateway_settings import is_isolated_by_docker
 from weave_cli.host.firewall.gateway_isolation import can_isolate, filters_all_bridges
 from weave_cli.host.firewall.guest_bridges import list_blocked_bridges
@@ -19,7 +19,7 @@ class GuestAdvice(NamedTuple):
     fix: Fix
 
 
-def find_guest_advice(gateway: Facts | None) -> GuestAdvice | None:
+def find_guest_advice(gateway: NetworkDetails | None) -> GuestAdvice | None:
     """gateway: the inspected bridge; None until the first container has started. Raises HostError.
 
     It only advises, because the operator may want that traffic filtered.

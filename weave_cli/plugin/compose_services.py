@@ -6,8 +6,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping
 
 from weave_cli.attach.records import list_name_scopes, read_project
+from weave_cli.engine.api_types import ContainerRow
 from weave_cli.engine.connection.client import Docker
-from weave_cli.engine.container_values import Facts
 from weave_cli.engine.lookup import list_container_rows, list_network_rows
 from weave_cli.engine.network_references import read_by_name
 from weave_cli.router_api.compose_services import ComposeService
@@ -27,7 +27,7 @@ def list_services(docker: Docker) -> frozenset[ComposeService]:
 
 
 def derive_services(
-    containers: Iterable[Facts], weave_ids: Mapping[str, str], names: Mapping[str, str] = {}
+    containers: Iterable[ContainerRow], weave_ids: Mapping[str, str], names: Mapping[str, str] = {}
 ) -> frozenset[ComposeService]:
     """Group the rows of `docker ps`.
 

@@ -27,10 +27,10 @@ from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
 from weave_cli.deploy.gateway_isolator import should_isolate
 from weave_cli.deploy.new_gateway import create_new_gateway, leave_mesh_subnets, list_subnets, overlaps
 from weave_cli.engine import gateway_network
+from weave_cli.engine.api_types import NetworkDetails
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.connection.client import Docker, read_engine_facts
 from weave_cli.engine.connection.errors import QueryError
-from weave_cli.engine.container_values import Facts
 from weave_cli.engine.events import Event, NetworkEvent
 from weave_cli.engine.gateway_settings import (
     NAME_OPTION,
@@ -259,7 +259,7 @@ def _create(client: Docker, settings: HostSettings, record: _Record) -> None:
     log.info("created network %s", DOCKER_GATEWAY_BRIDGE)
 
 
-def _read_record(client: Docker, bridge: Facts, settings: HostSettings) -> _Record:
+def _read_record(client: Docker, bridge: NetworkDetails, settings: HostSettings) -> _Record:
     return _Record(
         device=read_options(bridge).get(NAME_OPTION) or f"br-{bridge['Id'][:12]}",
         is_outdated=(

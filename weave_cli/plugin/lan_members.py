@@ -17,7 +17,7 @@ from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.events import Event
 from weave_cli.engine.lan_networks import map_multicast_lan_members
-from weave_cli.engine.lookup import inspect_network
+from weave_cli.engine.lookup import map_network_members
 from weave_cli.plugin.journal import Journal
 
 log = logging.getLogger(__name__)
@@ -106,7 +106,7 @@ def _observe(docker: Docker, network_id: str, endpoint_id: str) -> _Observation:
     members = map_multicast_lan_members(docker)
     networks = _list_networks(members)
     if members:
-        endpoints = (inspect_network(docker, network_id) or {}).get("Containers") or {}
+        endpoints = map_network_members(docker, network_id)
         for endpoint in endpoints.values():
             if endpoint.get("EndpointID") == endpoint_id and endpoint.get("Name") in members:
                 return _Observation(endpoint["Name"], networks | {network_id})

@@ -11,13 +11,14 @@ import logging
 from collections.abc import Collection, Mapping, Sequence, Set
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from weave_cli.attach.registrar.dns_names import DnsName, make_names
 from weave_cli.attach.registrar.registrar import Registrar
 from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.base.errors import StoreError
 from weave_cli.base.names import HOST_LINK_PREFIX, host_link
+from weave_cli.engine.api_types import NetworkRow
 from weave_cli.engine.async_client import AsyncDockerClient, Inspection
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.container_values import NetworkEndpoint, RunningContainer
@@ -249,7 +250,7 @@ def list_scopes(client: Docker, drivers: Collection[str]) -> dict[str, LocalSubn
     return {row["Id"]: _find_scope(row) for row in list_network_rows(client) if row["Driver"] in drivers}
 
 
-def _find_scope(row: Mapping[str, Any]) -> LocalSubnets:
+def _find_scope(row: NetworkRow) -> LocalSubnets:
     if is_host_only(row):
         return tuple(parse_any_cidr(text).subnet for text in list_subnets(row))
     subnets = list_uncoordinated_subnets(row)

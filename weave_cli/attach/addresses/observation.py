@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import Any
 
 from weave_cli.attach.addresses.messages import Assignment, Container, Containers, Read, Usage
 from weave_cli.attach.addresses.table import Key
 from weave_cli.base.errors import UsageError
 from weave_cli.base.names import BRIDGE, HOST_LINK_PREFIX, guest_link, host_link
+from weave_cli.engine.api_types import ContainerRow, EndpointSettings
 from weave_cli.engine.attachments import (
     RUNNING_STATES,
     list_driver_networks,
@@ -25,8 +25,6 @@ from weave_cli.engine.network_references import list_joined
 from weave_cli.host.devices.bridge_addresses import list_addresses_or_warn
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.net.addresses import Cidr, format_address, is_address6, is_ipv6, parse_address, parse_cidr
-
-Row = Mapping[str, Any]
 
 
 def is_connected(endpoint_id: str) -> bool:
@@ -143,11 +141,11 @@ def _read_attached(
     }
 
 
-def _list_rows(client: Docker, ids: Collection[str]) -> Sequence[Row]:
+def _list_rows(client: Docker, ids: Collection[str]) -> Sequence[ContainerRow]:
     return list_container_rows(client, all=True, filters={"id": sorted(ids)} if ids else None)
 
 
-def _is_running(row: Row) -> bool:
+def _is_running(row: ContainerRow) -> bool:
     """Whether a container's addresses are final. A starting one may still fail on its next network."""
     return row.get("State") in ("running", "paused")
 
@@ -166,13 +164,13 @@ class _RouterNetworks:
     def list_others(self) -> set[str]:
         return self._names.keys() - self.by_id.keys()
 
-    def list_entries(self, row: Row) -> Iterator[tuple[DockerNetwork, Row]]:
+    def list_entries(self, row: ContainerRow) -> Iterator[tuple[DockerNetwork, EndpointSettings]]:
         for network_id, entry in list_joined(row, self._names):
             if network_id in self.by_id:
                 yield self.by_id[network_id], entry
 
 
-def _read_assignment(row: Row, entry: Row, network: DockerNetwork) -> Assignment:
+def _read_assignment(row: ContainerRow, entry: EndpointSettings, network: DockerNetwork) -> Assignment:
     configured = (entry.get("IPAMConfig") or {}).get("IPv4Address")
     text = configured or (_is_running(row) and entry.get("IPAddress"))
     try:

@@ -8,8 +8,9 @@ from functools import partial
 from typing import Final
 
 from weave_cli.base.names import PLUGIN_DRIVERS
+from weave_cli.engine.api_types import ContainerDetails
 from weave_cli.engine.connection.client import Docker
-from weave_cli.engine.container_values import Facts, read_networks, uses_other_namespace
+from weave_cli.engine.container_values import read_networks, uses_other_namespace
 from weave_cli.engine.lan_networks import LAN_DRIVERS, is_lan
 from weave_cli.engine.lookup import list_network_rows
 from weave_cli.host.netlink.links import dump_addresses, dump_links
@@ -21,7 +22,7 @@ from weave_cli.router_api.dns_client import InvalidResponseError, resolve_addres
 _TIMEOUT_S: Final = 2.0
 
 
-def list_cut_off(docker: Docker, containers: Iterable[Facts], address: str) -> list[str]:
+def list_cut_off(docker: Docker, containers: Iterable[ContainerDetails], address: str) -> list[str]:
     """Name the containers with Docker's default name servers whose route to them misses the host."""
     networks = list_network_rows(docker)
     lans = {row["Name"] for row in networks if is_lan(row)}
@@ -55,7 +56,9 @@ def responds(server: str) -> bool:
     return True
 
 
-def _is_cut_off(details: Facts, address: str, lans: set[str], without_gateway: Collection[str]) -> bool:
+def _is_cut_off(
+    details: ContainerDetails, address: str, lans: set[str], without_gateway: Collection[str]
+) -> bool:
     config = details["HostConfig"]
     if config.get("Dns") or uses_other_namespace(config.get("NetworkMode") or ""):
         return False

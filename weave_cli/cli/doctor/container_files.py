@@ -13,14 +13,14 @@ from io import BytesIO
 from typing import Final
 
 from weave_cli.base.host_files import follow_links, on_host
-from weave_cli.engine.container_values import Facts
+from weave_cli.engine.api_types import ContainerDetails
 
 _MAX_RESOLV_CONF_BYTES: Final = 8192
 #: Lists that block advertising have a few megabytes.
 _MAX_HOSTS_BYTES: Final = 16 << 20
 
 
-def read_resolv_conf(details: Facts) -> str:
+def read_resolv_conf(details: ContainerDetails) -> str:
     """Return the text of a container's resolv.conf; empty if it cannot be read."""
     try:
         data = _read_lines(str(on_host("/")), details.get("ResolvConfPath") or "/", _MAX_RESOLV_CONF_BYTES)
@@ -29,7 +29,7 @@ def read_resolv_conf(details: Facts) -> str:
     return data.decode(errors="replace")
 
 
-def select_in_hosts_file(details: Facts, names: Collection[str], root: str) -> set[str]:
+def select_in_hosts_file(details: ContainerDetails, names: Collection[str], root: str) -> set[str]:
     """Return those of the lowercase `names` that a running container finds in its /etc/hosts.
 
     root: the root directory of its process. Docker's own copy of the file may be hidden by a mount.
@@ -45,7 +45,7 @@ def select_in_hosts_file(details: Facts, names: Collection[str], root: str) -> s
     return set(names).intersection(listed)
 
 
-def _list_configured(details: Facts) -> Iterator[str]:
+def _list_configured(details: ContainerDetails) -> Iterator[str]:
     """Yield the names that Docker has written into the container's /etc/hosts."""
     yield (details["Config"].get("Hostname") or "").lower()
     for entry in details["HostConfig"].get("ExtraHosts") or ():

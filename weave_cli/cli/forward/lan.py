@@ -14,7 +14,8 @@ from typing import Final
 
 from weave_cli.base.settings import Settings
 from weave_cli.engine import lookup
-from weave_cli.engine.container_values import Facts, read_endpoints
+from weave_cli.engine.api_types import NetworkRow
+from weave_cli.engine.container_values import read_endpoints
 from weave_cli.engine.lan_networks import LAN_DRIVERS
 from weave_cli.host.netlink.netns import call_in_namespace
 
@@ -23,11 +24,11 @@ UNREACHABLE_HINT: Final = (
 )
 
 
-def may_take_address(network: Facts) -> bool:
+def may_take_address(network: NetworkRow) -> bool:
     """Whether the network is no LAN, or reserves addresses for containers in each of its subnets."""
     if network["Driver"] not in LAN_DRIVERS:
         return True
-    pools = (network.get("IPAM") or {}).get("Config") or ()
+    pools = network.get("IPAM", {}).get("Config") or ()
     return bool(pools) and all(pool.get("IPRange") for pool in pools)
 
 

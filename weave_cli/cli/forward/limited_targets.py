@@ -16,13 +16,13 @@ from weave_cli.cli.forward.frames import Destination
 from weave_cli.cli.forward.targets import (
     Candidate,
     Directory,
-    Row,
     check_network,
     choose_destination,
     find_network,
     is_address,
     look_up,
 )
+from weave_cli.engine.api_types import ContainerRow, NetworkRow
 from weave_cli.engine.container_values import SHORT_ID_LENGTH, read_row_name
 from weave_cli.net.addresses import normalize_ip
 from weave_cli.router_api.container_records import Health, list_scoped_names
@@ -159,16 +159,17 @@ def _list_named(name: str, directory: Directory, *, by_service: bool) -> Iterato
                 yield candidate
 
 
-def _read_service(row: Row) -> str:
+def _read_service(row: ContainerRow) -> str:
     """A container of `docker compose run` has the label, but not the name of its service."""
     labels = row.get("Labels") or {}
     return str(labels.get(SERVICE_LABEL, "")) if labels.get(ONEOFF_LABEL) == "False" else ""
 
 
-def _list_endpoints(containers: Sequence[Row]) -> Iterator[Candidate]:
+def _list_endpoints(containers: Sequence[ContainerRow]) -> Iterator[Candidate]:
     """Yield each address of the containers, and at least one candidate for each container and network."""
     for row in containers:
-        networks = (row.get("NetworkSettings") or {}).get("Networks") or {"": {}}
+        if not (networks := row.get("NetworkSettings", {}).get("Networks", {})):
+            yield Candidate("", "", row["Id"])
         for network, endpoint in networks.items():
             addresses = list(filter(None, (endpoint.get("IPAddress"), endpoint.get("GlobalIPv6Address"))))
             for address in (addresses if row["State"] in _ACTIVE_STATES else []) or [""]:
@@ -194,5 +195,5 @@ def _move_to_private_network(
     return []
 
 
-def _connects_containers(network: Row) -> bool:
+def _connects_containers(network: NetworkRow) -> bool:
     return network["Driver"] == "bridge" and (network.get("Options") or {}).get(_ICC_OPTION) != "false"

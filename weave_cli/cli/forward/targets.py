@@ -4,19 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import UsageError
 from weave_cli.base.names import ALL_DRIVERS
 from weave_cli.cli.forward.frames import Destination
+from weave_cli.engine.api_types import ContainerRow, NetworkRow
 from weave_cli.net.addresses import is_in_subnets, is_ipv6, normalize_ip, parse_any_address, parse_any_cidr
 from weave_cli.net.dns_names import find_wildcard
 from weave_cli.net.networks import is_host_only
 from weave_cli.router_api.container_records import Health, list_scoped_names
 from weave_cli.router_api.report.dns import Dns, list_live_names
-
-Row = Mapping[str, Any]
 
 _NOT_SERVING: Final = frozenset(health.value for health in Health if not health.is_serving)
 
@@ -25,14 +24,14 @@ _NOT_SERVING: Final = frozenset(health.value for health in Health if not health.
 class Directory:
     """The information on the Docker host in which a target is looked up."""
 
-    networks: Sequence[Row]
+    networks: Sequence[NetworkRow]
     """The networks, as Docker lists them."""
     dns: Dns | None = None
     own_peer: str = ""
-    container: Row | None = None
+    container: ContainerRow | None = None
     """The container that has the name or ID, as Docker lists it."""
     only_networks: Sequence[str] = ()
-    containers: Sequence[Row] = ()
+    containers: Sequence[ContainerRow] = ()
     """With `only_networks`: all containers, running or not, as Docker lists them."""
 
 
@@ -144,7 +143,7 @@ def _look_up_wildcard(name: str, dns: Dns, directory: Directory) -> list[Candida
     return list(find_wildcard(name, find_entries))
 
 
-def _list_local(container: Row | None) -> Iterator[Candidate]:
+def _list_local(container: ContainerRow | None) -> Iterator[Candidate]:
     if container is None:
         return
     for network, endpoint in (container["NetworkSettings"]["Networks"] or {}).items():
@@ -152,7 +151,7 @@ def _list_local(container: Row | None) -> Iterator[Candidate]:
             yield Candidate(network, address, container["Id"])
 
 
-def _choose_network(name: str, candidates: Sequence[Candidate], rows: Mapping[str, Row]) -> str:
+def _choose_network(name: str, candidates: Sequence[Candidate], rows: Mapping[str, NetworkRow]) -> str:
     if not candidates:
         raise _not_found(name, "", ())
     containers: dict[str, set[str]] = {}
@@ -190,16 +189,16 @@ def _not_found(name: str, network: str, elsewhere: Sequence[Candidate]) -> Usage
     )
 
 
-def _spans_hosts(row: Row) -> bool:
+def _spans_hosts(row: NetworkRow) -> bool:
     return row["Driver"] in ALL_DRIVERS and not is_host_only(row)
 
 
-def find_network(address: str, rows: Sequence[Row]) -> str:
+def find_network(address: str, rows: Sequence[NetworkRow]) -> str:
     """Return the network with the smallest subnet that contains the address; empty if there is none."""
     matches = [
         (-subnet.prefix_len, row["Name"])
         for row in rows
-        for pool in (row.get("IPAM") or {}).get("Config") or ()
+        for pool in row.get("IPAM", {}).get("Config") or ()
         if pool.get("Subnet") and is_in_subnets(address, [subnet := parse_any_cidr(pool["Subnet"])])
     ]
     return str(min(matches)[1]) if matches else ""

@@ -14,7 +14,7 @@ from weave_cli.cli.place.networks import Network
 from weave_cli.cli.place.project import RECORD, Project
 from weave_cli.deploy.own_containers import inspect_volume
 from weave_cli.engine.connection.client import Docker
-from weave_cli.engine.container_values import read_networks, read_row_name
+from weave_cli.engine.container_values import read_labels, read_networks, read_row_name
 from weave_cli.engine.lookup import inspect_image, list_container_rows
 from weave_cli.router_api.discovery import ONEOFF_LABEL, PROJECT_LABEL, SERVICE_LABEL
 from weave_cli.router_api.report.host_states import HostState, list_hosts
@@ -56,13 +56,13 @@ class DataRisks:
         self._report = report
         labels = [SERVICE_LABEL, f"{ONEOFF_LABEL}=False"]
         self._rows = list_container_rows(docker, all=True, filters={"label": labels})
-        self._own = [row for row in self._rows if row["Labels"].get(PROJECT_LABEL) == project.name]
+        self._own = [row for row in self._rows if read_labels(row).get(PROJECT_LABEL) == project.name]
 
     def list_risks(self, here: Collection[str]) -> list[str]:
         services = self._project.services
         shared = {network.name for network in self._networks}
         joined = {
-            row["Labels"][SERVICE_LABEL] for row in self._own if shared.intersection(read_networks(row))
+            read_labels(row)[SERVICE_LABEL] for row in self._own if shared.intersection(read_networks(row))
         }
         placed = {name for name in (*(self._project.known or ()), *joined) if is_on(services.get(name, {}))}
         risks = [*self._check_identity(), *self._check_neighbours(), *self._check_other_hosts()]
@@ -85,7 +85,7 @@ class DataRisks:
         for row in self._rows:
             files = set(map(os.path.realpath, list_compose_files(row)))
             if str(project.file.path) in files:
-                names.add(row["Labels"].get(PROJECT_LABEL))
+                names.add(read_labels(row).get(PROJECT_LABEL))
                 for file in filter(
                     os.path.isfile, files - {str(project.file.path), str(project.override.path)}
                 ):
@@ -131,7 +131,7 @@ class DataRisks:
 
     def _check_leaving(self, name: str) -> Iterator[str]:
         service = self._project.services[name]
-        if any(keeps_data(row) for row in self._own if row["Labels"][SERVICE_LABEL] == name):
+        if any(keeps_data(row) for row in self._own if read_labels(row)[SERVICE_LABEL] == name):
             yield f"{name} would be turned off, but its container on this host has data"
         elif is_on(service):  # after `docker compose down`
             for source in sorted(_list_data(service, service)):

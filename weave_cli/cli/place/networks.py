@@ -14,7 +14,7 @@ from weave_cli.cli.framework.location import Needs, runs_remotely
 from weave_cli.cli.framework.remote import run_remotely_as_json
 from weave_cli.cli.place.compose import Config
 from weave_cli.cli.place.project import RECORD, Project, ProjectError
-from weave_cli.engine.container_values import Facts
+from weave_cli.engine.api_types import NetworkRow
 from weave_cli.engine.docker_network import list_subnets
 from weave_cli.net.network_definition import Definition
 from weave_cli.net.only_networks import NETWORK_NAME, format_option
@@ -68,7 +68,7 @@ def list_networks(project: Project, shared: Mapping[str, Definition]) -> Iterato
 def check_networks(
     networks: Sequence[Network],
     shared: Mapping[str, Definition],
-    local: Sequence[Facts],
+    local: Sequence[NetworkRow],
     listed: Sequence[str],
 ) -> None:
     """Raise UsageError unless all networks can be used. local: Docker's. listed: by `--only-networks`."""
@@ -133,7 +133,7 @@ def _find_difference(network: Network, definition: Definition) -> str | None:
     return "its subnet" if network.is_new and not existing.issuperset(_parse_subnets(network)) else None
 
 
-def _is_in_the_way(row: Facts, network: Network) -> bool:
+def _is_in_the_way(row: NetworkRow, network: Network) -> bool:
     # The automatic network covers the whole address range, and may overlap with others.
     subnets = () if row["Name"] == MESH_NETWORK or not network.is_new else list_subnets(row)
     overlaps = (

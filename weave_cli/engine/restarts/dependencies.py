@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple, Protocol, TypeVar
 
-from weave_cli.engine.container_values import Facts
+from weave_cli.engine.api_types import ContainerDetails
 
 
 class Dependencies(NamedTuple):
@@ -30,8 +30,8 @@ class _Container(Protocol):
 _C = TypeVar("_C", bound=_Container)
 
 
-def read_dependencies(details: Facts) -> Dependencies:
-    labels = (details.get("Config") or {}).get("Labels") or {}
+def read_dependencies(details: ContainerDetails) -> Dependencies:
+    labels = details.get("Config", {}).get("Labels") or {}
     # As in "db:service_healthy:false,cache:service_started:false".
     entries = labels.get("com.docker.compose.depends_on", "").split(",")
     return Dependencies(

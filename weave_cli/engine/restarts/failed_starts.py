@@ -25,8 +25,9 @@ from weave_cli.base.names import (
     PLUGIN_SOCKET_DIRECTORY,
     SWARM_SOCKET,
 )
+from weave_cli.engine.api_types import ContainerDetails, ContainerRow, HostConfig
 from weave_cli.engine.connection.client import Docker, docker_errors
-from weave_cli.engine.container_values import Facts, has_restart_policy, read_endpoints, read_networks
+from weave_cli.engine.container_values import has_restart_policy, read_endpoints, read_networks
 from weave_cli.engine.lookup import inspect_container, inspect_rows, list_container_rows
 from weave_cli.engine.restarts.dependencies import Dependencies, read_dependencies
 from weave_cli.engine.restarts.plugin_handshake import ACTIVATE, IS_STOPPING
@@ -86,8 +87,6 @@ _MESH_NOT_READY: Final = re.compile(
 _NEEDED_STOPPED: Final = re.compile(r"\ba non running container\b|\bcontainer \S+ is not running")
 #: Docker shows an empty one as null until it has loaded the container again at its own start.
 _DNS_LISTS: Final = ("Dns", "DnsOptions", "DnsSearch")
-#: The settings that can be `container:X`. With `Links`, they are all that make a start depend on another.
-_SHARED_NAMESPACES: Final = ("NetworkMode", "PidMode", "IpcMode")
 
 
 class FailedContainer(NamedTuple):
@@ -132,11 +131,11 @@ def list_failed_dependents(client: Docker) -> Iterator[FailedContainer]:
             yield _to_failed(details)
 
 
-def _list_exited(client: Docker) -> Sequence[Facts]:
+def _list_exited(client: Docker) -> Sequence[ContainerRow]:
     return list_container_rows(client, all=True, filters={"status": ["exited"]})[::-1]
 
 
-def failed_without_plugin(details: Facts) -> bool:
+def failed_without_plugin(details: ContainerDetails) -> bool:
     """Whether the container has run before, and failed to start because the plugin was missing.
 
     With a restart policy, it also counts if the plugin was waiting for other hosts.
@@ -146,13 +145,13 @@ def failed_without_plugin(details: Facts) -> bool:
     )
 
 
-def _has_error(details: Facts, reason: re.Pattern[str]) -> bool:
+def _has_error(details: ContainerDetails, reason: re.Pattern[str]) -> bool:
     """The container of a failed `docker run` has the status `created`, and so never matches."""
     state = details["State"]
     return state["Status"] == "exited" and reason.search(state.get("Error") or "") is not None
 
 
-def _to_failed(details: Facts) -> FailedContainer:
+def _to_failed(details: ContainerDetails) -> FailedContainer:
     networks = read_networks(details)
     return FailedContainer(
         id=details["Id"],
@@ -162,15 +161,15 @@ def _to_failed(details: Facts) -> FailedContainer:
         stopped_at=details["State"].get("FinishedAt") or "",
         networks=frozenset(networks),
         is_newly_connected=not all(entry.get("NetworkID") for entry in networks.values()),
-        needs=frozenset(_list_needed(details.get("HostConfig") or {})),
+        needs=frozenset(_list_needed(details["HostConfig"])),
         fingerprint=take_fingerprint(details),
         dependencies=read_dependencies(details),
     )
 
 
-def take_fingerprint(details: Facts) -> str:
+def take_fingerprint(details: ContainerDetails) -> str:
     """Return a value that changes when the container starts, is updated or renamed, or changes networks."""
-    host_config = dict(details.get("HostConfig") or {})
+    host_config = dict(details.get("HostConfig", {}))
     for key in host_config.keys() & _DNS_LISTS:
         host_config[key] = host_config[key] or []
     settings = [details.get("Id"), details.get("Name"), host_config]
@@ -178,9 +177,10 @@ def take_fingerprint(details: Facts) -> str:
     return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 
-def _list_needed(host_config: Facts) -> Iterator[str]:
-    for setting in _SHARED_NAMESPACES:
-        kind, _, owner = (host_config.get(setting) or "").partition(":")
+def _list_needed(host_config: HostConfig) -> Iterator[str]:
+    """Only these modes, as `container:X`, and links make a start depend on another container."""
+    for mode in (host_config.get("NetworkMode"), host_config.get("PidMode"), host_config.get("IpcMode")):
+        kind, _, owner = (mode or "").partition(":")
         if kind == "container":
             yield owner
     for link in host_config.get("Links") or ():  # as in "/db:/web/alias"

@@ -18,13 +18,13 @@ from docker.errors import NotFound
 
 from weave_cli.base.escaping import quote_argument, quote_word
 from weave_cli.base.settings import is_older
+from weave_cli.engine.api_types import ContainerDetails, ContainerRow
 from weave_cli.engine.connection.client import Docker, docker_errors
 from weave_cli.engine.connection.sdk import send_request
 from weave_cli.engine.container_values import (
     MAC_OPTION,
     SHORT_ID_LENGTH,
     STOPPED_STATUSES,
-    Facts,
     has_restart_policy,
     read_networks,
 )
@@ -104,15 +104,15 @@ def _map_network_names(client: Docker) -> dict[str, str]:
     return {row["Id"]: row["Name"] for row in list_network_rows(client)}
 
 
-def _list_down(client: Docker) -> Sequence[Facts]:
+def _list_down(client: Docker) -> Sequence[ContainerRow]:
     return list_container_rows(client, all=True, filters={"status": (*STOPPED_STATUSES, "restarting")})
 
 
-def _is_lost(client: Docker, row: Facts, network_names: Mapping[str, str]) -> bool:
+def _is_lost(client: Docker, row: ContainerRow, network_names: Mapping[str, str]) -> bool:
     return _needs_network_id(client) and is_pinned_to_removed(row, network_names)
 
 
-def _has_removed(client: Docker, row: Facts, network: str, network_names: Mapping[str, str]) -> bool:
+def _has_removed(client: Docker, row: ContainerRow, network: str, network_names: Mapping[str, str]) -> bool:
     entry = read_networks(row).get(network)
     if entry is None:
         return False
@@ -121,10 +121,11 @@ def _has_removed(client: Docker, row: Facts, network: str, network_names: Mappin
     return is_disconnected or _is_lost(client, row, network_names)
 
 
-def _may_be_stranded(row: Facts, network: str) -> bool:
+def _may_be_stranded(row: ContainerRow, network: str) -> bool:
     entries = read_networks(row)
     is_named = bool(entries) and network in (read_mode(row), *entries)
-    return row.get("State") == "exited" and is_named and not entries.get(network, {}).get("NetworkID")
+    has_id = network in entries and entries[network].get("NetworkID")
+    return row.get("State") == "exited" and is_named and not has_id
 
 
 def list_disconnected(client: Docker, network: str) -> Iterator[DisconnectedContainer]:
@@ -168,7 +169,7 @@ def list_stranded(client: Docker, network: str) -> Iterator[DisconnectedContaine
             )
 
 
-def _has_just_exited(details: Facts) -> bool:
+def _has_just_exited(details: ContainerDetails) -> bool:
     state = details["State"]
     return (
         state["Status"] == "exited"
@@ -181,10 +182,10 @@ def _needs_network_id(client: Docker) -> bool:
     return not is_older(client.api_version, _MAC_IN_ENDPOINT_SINCE)
 
 
-def _read_endpoint(client: Docker, details: Facts, network: str) -> Mapping[str, Any]:
+def _read_endpoint(client: Docker, details: ContainerDetails, network: str) -> Mapping[str, Any]:
     """Return the endpoint's configured settings, without the values that Docker assigned."""
-    endpoint: Mapping[str, Any] = details["NetworkSettings"]["Networks"][network]
-    kept = {key: endpoint[key] for key in _PERSISTENT_SETTINGS if endpoint.get(key)}
+    endpoint = details["NetworkSettings"]["Networks"][network]
+    kept = {key: value for key in _PERSISTENT_SETTINGS if (value := endpoint.get(key))}
     options = dict(endpoint.get("DriverOpts") or {})
     if mac := _read_mac(client, details, network):
         options[MAC_OPTION] = mac
@@ -192,7 +193,7 @@ def _read_endpoint(client: Docker, details: Facts, network: str) -> Mapping[str,
     return {**kept, "DriverOpts": options, "Aliases": aliases}
 
 
-def _read_mac(client: Docker, details: Facts, network: str) -> str:
+def _read_mac(client: Docker, details: ContainerDetails, network: str) -> str:
     """Return the value of `--mac-address`; empty if there is none, or if Docker preserves it by itself.
 
     For a stopped container it appears only in `Config`, and only before API version 1.52. So a newer engine
@@ -252,7 +253,7 @@ def _is_due(client: Docker, container: DisconnectedContainer) -> bool:
     return container.is_restarting or _has_missed_network(details)
 
 
-def _has_missed_network(details: Facts) -> bool:
+def _has_missed_network(details: ContainerDetails) -> bool:
     """Whether the container's last start failed because a network was gone.
 
     Any network counts, because Docker reports only one of those that are missing. The start that follows the
@@ -261,7 +262,7 @@ def _has_missed_network(details: Facts) -> bool:
     return _NETWORK_MISSING.search(details["State"].get("Error") or "") is not None
 
 
-def _has_run_since(details: Facts, listed: DisconnectedContainer) -> bool:
+def _has_run_since(details: ContainerDetails, listed: DisconnectedContainer) -> bool:
     return (details["State"].get("StartedAt") or "") != listed.started_at
 
 

@@ -12,8 +12,9 @@ from typing import NamedTuple
 from weave_cli.base.escaping import quote_argument
 from weave_cli.base.fixes import Fix, advise, decide, restart_containers
 from weave_cli.engine import lookup
+from weave_cli.engine.api_types import ContainerRow
 from weave_cli.engine.connection.client import Docker
-from weave_cli.engine.container_values import Facts, read_row_name
+from weave_cli.engine.container_values import read_row_name
 from weave_cli.engine.restarts.reconnection import prepare_reconnect
 
 
@@ -90,13 +91,13 @@ def _advise(
     return decide(". ".join(filter(None, costs)), command) if any(costs) else restart_containers(command)
 
 
-def advise_on_waiting(busy: Sequence[Facts]) -> Fix:
+def advise_on_waiting(busy: Sequence[ContainerRow]) -> Fix:
     """Return the advice if there are busy containers. Commands without them would fail, or cut them off."""
     names = ", ".join(sorted(map(read_row_name, busy)))
     return advise(f"run 'weave doctor' when these containers are no longer busy: {names}")
 
 
-def _add_sidecars(rows: Sequence[Facts], names: Collection[str]) -> list[Facts]:
+def _add_sidecars(rows: Sequence[ContainerRow], names: Collection[str]) -> list[ContainerRow]:
     """Return the rows with these names, followed by those that share their network namespaces."""
     found = [row for row in rows if read_row_name(row) in names]
     for owner in found:  # the list grows, because a sidecar can have its own

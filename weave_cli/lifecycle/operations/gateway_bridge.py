@@ -24,9 +24,10 @@ from weave_cli.base.settings import is_older
 from weave_cli.deploy.gateway_isolator import should_isolate
 from weave_cli.deploy.new_gateway import create_new_gateway
 from weave_cli.engine import lookup, networks
+from weave_cli.engine.api_types import NetworkDetails
 from weave_cli.engine.connection.client import Docker, read_engine_facts
 from weave_cli.engine.connection.errors import QueryError
-from weave_cli.engine.container_values import Facts
+from weave_cli.engine.container_values import read_labels
 from weave_cli.engine.gateway_network import (
     SUBNET6,
     copy_gateway,
@@ -97,7 +98,7 @@ def ensure_gateway_settings(client: Docker, reporter: Reporter) -> None:
         reporter.notice(Message(f"WARNING: {advice.message}: {advice.why}.\nTo change it:", advice.fix))
 
 
-def _warn_about_guests(bridge: Facts | None, reporter: Reporter) -> None:
+def _warn_about_guests(bridge: NetworkDetails | None, reporter: Reporter) -> None:
     with suppress(HostError):  # the router and doctor report an unreadable firewall
         if advice := find_guest_advice(bridge):
             reporter.notice(
@@ -135,7 +136,7 @@ def list_obstacles(client: Docker) -> Iterator[Obstacle]:
         )
     if engine.is_in_swarm:
         yield Obstacle("the swarm uses it", advise("Leave the swarm until the next step is done."))
-    elif (inspect_gateway(client) or {}).get("Containers"):
+    elif (bridge := inspect_gateway(client)) and bridge.get("Containers"):
         yield _IN_USE
     if (bridge := inspect_gateway(client)) and (stopped := networks.list_stopped(client, bridge)):
         yield Obstacle(
@@ -189,7 +190,7 @@ def _add_ipv6(client: Docker) -> None:
             raise
 
 
-def _recreate(client: Docker, old: Facts | None, settings: HostSettings, *, with_ipv6: bool) -> None:
+def _recreate(client: Docker, old: NetworkDetails | None, settings: HostSettings, *, with_ipv6: bool) -> None:
     if old is not None and find_creator(old) is Creator.OPERATOR:
         labels = {LABEL: __version__, REPLACED_LABEL: "true"} if with_ipv6 else {}
         copy_gateway(client, old, labels, with_ipv6=with_ipv6)
@@ -219,19 +220,19 @@ def restore_gateway_bridge(session: Session) -> None:
         _warn_about_guests(bridge, session.reporter)
 
 
-def _restore_if_unused(session: Session, bridge: Facts) -> None:
+def _restore_if_unused(session: Session, bridge: NetworkDetails) -> None:
     if (
         not _depends_on_weave(bridge)
         or bridge.get("Containers")
         or networks.list_stopped(session.client, bridge)
     ):
         return
-    if REPLACED_LABEL not in bridge["Labels"] and not is_replaceable(session.client, bridge):
+    if REPLACED_LABEL not in read_labels(bridge) and not is_replaceable(session.client, bridge):
         return
     session.reporter.progress(f"removing network {DOCKER_GATEWAY_BRIDGE}")
     with uninterruptible():
         networks.remove_network(session.client, bridge["Id"], name=DOCKER_GATEWAY_BRIDGE)
-        if REPLACED_LABEL in bridge["Labels"]:
+        if REPLACED_LABEL in read_labels(bridge):
             copy_gateway(session.client, bridge, {}, with_ipv6=False)
 
 
@@ -239,12 +240,12 @@ def list_gateway_removal(client: Docker) -> Iterator[PlannedAction]:
     """List the actions of `restore_gateway_bridge`, assuming that weave's containers are disconnected."""
     bridge = inspect_gateway(client)
     if bridge is not None and _depends_on_weave(bridge) and not read_engine_facts(client).is_in_swarm:
-        if REPLACED_LABEL in bridge["Labels"]:
+        if REPLACED_LABEL in read_labels(bridge):
             yield removal("subnet", SUBNET6, f"from network {DOCKER_GATEWAY_BRIDGE}")
         else:
             yield removal("network", DOCKER_GATEWAY_BRIDGE)
     yield from (removal("nftables table", name) for name in list_isolation_tables())
 
 
-def _depends_on_weave(bridge: Facts) -> bool:
+def _depends_on_weave(bridge: NetworkDetails) -> bool:
     return (LABEL in (bridge.get("Labels") or {}) and has_our_ipv6(bridge)) or is_isolated_by_weave(bridge)

@@ -11,10 +11,11 @@ from collections.abc import Collection
 from typing import Final
 
 from weave_cli.base.errors import DockerError, StoreError, describe_error
+from weave_cli.engine.api_types import ContainerRow
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_networks_using
 from weave_cli.engine.connection.client import Docker
-from weave_cli.engine.container_values import Facts, read_networks
+from weave_cli.engine.container_values import read_networks
 from weave_cli.engine.inspections import SHORT_WAIT_S
 from weave_cli.engine.lookup import inspect_rows, list_container_rows
 from weave_cli.engine.restarts.failed_starts import take_fingerprint
@@ -36,7 +37,7 @@ async def save_fingerprints(docker: AsyncDockerClient, journal: Journal, drivers
     if docker.away_s() > 0:
         return
     fingerprints: list[str] = []
-    busy: list[Facts] = []
+    busy: list[ContainerRow] = []
     try:
         rows = await docker.call(_list_relevant, drivers)
         # Docker locks a container while it stops, which is often at the same time as the plugin.
@@ -52,10 +53,10 @@ async def save_fingerprints(docker: AsyncDockerClient, journal: Journal, drivers
         log.info("could not record the settings of all containers: %s", describe_error(error))
 
 
-def _list_relevant(client: Docker, drivers: Collection[str]) -> list[Facts]:
+def _list_relevant(client: Docker, drivers: Collection[str]) -> list[ContainerRow]:
     """List the containers on our networks or in another's namespace, and running ones first."""
     ours = {network.id for network in list_networks_using(client, drivers)}
-    rows: list[Facts] = []
+    rows: list[ContainerRow] = []
     for row in sorted(list_container_rows(client, all=True), key=lambda row: row.get("State") != "running"):
         joined = {entry.get("NetworkID") for entry in read_networks(row).values()}
         if not joined or joined & ours:

@@ -15,7 +15,7 @@ from weave_cli.base.errors import DockerError, describe_error
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_networks_using
 from weave_cli.engine.connection.client import Docker
-from weave_cli.engine.lookup import inspect_network
+from weave_cli.engine.lookup import map_network_members
 from weave_cli.engine.restarts.failed_starts import NO_DOCKER_RESPONSE
 from weave_cli.net.addresses import format_address, is_address6
 from weave_cli.plugin.journal import Journal
@@ -60,9 +60,9 @@ class ForeignEndpoints:
 def _list_addresses(client: Docker, drivers: Collection[str]) -> set[str]:
     """The addresses of other drivers' endpoints, including those of containers that are still starting."""
     return {
-        (entry.get(key) or "").partition("/")[0]
+        (cidr or "").partition("/")[0]
         for network in list_networks_using(client, drivers)
         if network.driver not in drivers
-        for entry in ((inspect_network(client, network.id) or {}).get("Containers") or {}).values()
-        for key in ("IPv4Address", "IPv6Address")
+        for entry in map_network_members(client, network.id).values()
+        for cidr in (entry.get("IPv4Address"), entry.get("IPv6Address"))
     }

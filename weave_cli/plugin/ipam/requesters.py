@@ -7,12 +7,13 @@ containers, so only those are listed that are likely to be started.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
+from weave_cli.engine.api_types import ContainerRow
 from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.engine.connection.client import Docker
-from weave_cli.engine.container_values import Facts, read_networks, uses_other_namespace
-from weave_cli.engine.lookup import inspect_network, list_container_rows, list_newest_rows
+from weave_cli.engine.container_values import read_networks, uses_other_namespace
+from weave_cli.engine.lookup import list_container_rows, list_newest_rows, map_network_members
 from weave_cli.engine.network_references import find_network_id
 from weave_cli.router_api.discovery import ONEOFF_LABEL
 
@@ -64,13 +65,13 @@ class _Networks:
         for network in networks:
             if network.address_driver in address_drivers and network.subnet == subnet:
                 self._others.remove(network.id)
-                endpoints = ((inspect_network(client, network.id) or {}).get("Containers") or {}).items()
+                endpoints = map_network_members(client, network.id).items()
                 # While a container starts, its endpoint has its name, but not its ID.
                 self._members.append(
                     {key for key, _ in endpoints} | {f"/{entry.get('Name')}" for _, entry in endpoints}
                 )
 
-    def select_unconnected(self, rows: Iterable[Facts]) -> dict[str, str]:
+    def select_unconnected(self, rows: Iterable[ContainerRow]) -> dict[str, str]:
         """Return the states of the containers that may need an address in the subnet, by ID.
 
         Excluded are containers with an endpoint on each such network, those without their own network
@@ -85,7 +86,7 @@ class _Networks:
         }
 
 
-def _joins_only(row: Mapping[str, Any], networks: Collection[str], names: Mapping[str, str]) -> bool:
+def _joins_only(row: ContainerRow, networks: Collection[str], names: Mapping[str, str]) -> bool:
     """Whether a stopped container joins only these networks at its start, or others with a fixed address.
 
     A running one may be joining any. Without networks, Docker chooses one at the start.

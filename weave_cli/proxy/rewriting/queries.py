@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
 from http import HTTPStatus
-from typing import Any
 
 from weave_cli.attach.dns import find_domain, get_dns_address
 from weave_cli.base.errors import DockerError, HostError, RouterError
@@ -48,7 +47,7 @@ class Queries:
             details = await self._inspect(lookup.inspect_image, name)
         return None if details is None else read_image(details)
 
-    async def find_container(self, name: str) -> dict[str, Any] | None:
+    async def find_container(self, name: str) -> Document | None:
         """The output of `docker inspect`."""
         inspect = lookup.inspect_when_unlocked if self._outlasts_locks else lookup.inspect_container
         return await self._inspect(inspect, name)
@@ -61,7 +60,7 @@ class Queries:
     async def list_proxied(self) -> list[str]:
         """The IDs of the running containers that were created through the proxy."""
         rows = await in_thread(partial(lookup.list_container_rows, self._settings), "docker")
-        return [row["Id"] for row in rows if has_wrapper_in_row(row)]
+        return [row["Id"] for row in rows if has_wrapper_in_row(dict(row))]
 
     async def stop(self, container_id: str) -> None:
         """Try to stop a container, which overrides its restart policy. Ignores the response."""
@@ -94,10 +93,11 @@ class Queries:
         return Resolver(get_dns_address(self._settings), domain, tuple(list_search_domains()))
 
     async def _inspect(
-        self, inspect: Callable[[Settings, str], Document | None], name: str
+        self, inspect: Callable[[Settings, str], Mapping[str, object] | None], name: str
     ) -> Document | None:
         try:
-            return await in_thread(partial(inspect, self._settings, name), "docker")
+            details = await in_thread(partial(inspect, self._settings, name), "docker")
+            return None if details is None else dict(details)
         except QueryError as error:
             if error.status < HTTPStatus.INTERNAL_SERVER_ERROR:
                 return None  # for example an invalid name, which Docker reports to the client

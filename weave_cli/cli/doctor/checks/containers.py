@@ -40,7 +40,7 @@ from weave_cli.engine import lookup
 from weave_cli.engine.attachments import has_endpoint, list_driver_networks
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.container_values import RunningContainer, read_endpoints
-from weave_cli.engine.lookup import inspect_network
+from weave_cli.engine.lookup import map_network_members
 from weave_cli.engine.network_references import is_created_on
 from weave_cli.engine.restarts.restart_advice import advise_on_change, advise_on_restart
 from weave_cli.host.devices.guest_mtu import LargerMtu, find_larger_mtus, has_ipv6_address
@@ -215,9 +215,7 @@ def _check_networks(client: Docker) -> Iterator[Finding]:
     """Check all containers on plugin networks for overlapping subnets, which the plugin cannot prevent."""
     networks = {net.id: net for net in list_driver_networks(client) if "." in net.subnet}
     plugin_networks = [net for net in networks.values() if net.driver in PLUGIN_DRIVERS]
-    members = {
-        net.name: (inspect_network(client, net.id) or {}).get("Containers") or () for net in plugin_networks
-    }
+    members = {net.name: map_network_members(client, net.id) for net in plugin_networks}
     rows = [
         row
         for row in lookup.list_container_rows(client, all=True)

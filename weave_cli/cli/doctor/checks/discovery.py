@@ -16,7 +16,8 @@ from weave_cli.cli.doctor.checks.unlisted import check_unlisted
 from weave_cli.cli.doctor.checks.withheld_labels import check_withheld_labels
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
-from weave_cli.engine.container_values import Facts, mounts_from
+from weave_cli.engine.api_types import ContainerDetails, ContainerRow
+from weave_cli.engine.container_values import mounts_from
 from weave_cli.engine.lookup import inspect_rows, list_container_rows
 from weave_cli.router_api import container_calls
 from weave_cli.router_api.discovery import MAX_SHARED_BYTES, DiscoveryStatus, LabelConflict
@@ -134,7 +135,7 @@ def _describe_conflict(conflict: LabelConflict) -> Finding:
     )
 
 
-def check_mounts(row: Facts, enabled: Collection[str]) -> Iterator[Finding]:
+def check_mounts(row: ContainerRow, enabled: Collection[str]) -> Iterator[Finding]:
     """Check the mounts in a row of `docker ps`."""
     root = PurePosixPath(DISCOVERY_DIRECTORY)
     for mount in row.get("Mounts") or ():
@@ -159,7 +160,7 @@ def check_mounts(row: Facts, enabled: Collection[str]) -> Iterator[Finding]:
             )
 
 
-def check_selinux_label(details: Facts, *, is_enforcing: bool) -> Iterator[Finding]:
+def check_selinux_label(details: ContainerDetails, *, is_enforcing: bool) -> Iterator[Finding]:
     """Check a container that mounts a socket's directory. A type of the operator's own may have access."""
     is_confined = ":container_t:" in (details.get("ProcessLabel") or "")
     if is_confined and not details["HostConfig"].get("Privileged"):

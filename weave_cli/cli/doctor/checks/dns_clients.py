@@ -19,7 +19,8 @@ from weave_cli.cli.doctor.container_files import read_resolv_conf, select_in_hos
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.dns_probes import find_route_problem, resolves
 from weave_cli.cli.doctor.findings import Finding
-from weave_cli.engine.container_values import Facts, read_networks, read_running
+from weave_cli.engine.api_types import ContainerConfig, ContainerDetails, EndpointSettings, NetworkRow
+from weave_cli.engine.container_values import list_config_words, read_networks, read_running
 from weave_cli.engine.lookup import list_network_rows, read_image_environment
 from weave_cli.host.netlink.netns import call_in_namespace, read_interfaces
 from weave_cli.router_api.container_records import parse_record
@@ -55,14 +56,13 @@ class Client(NamedTuple):
 
 
 def read_client(
-    details: Facts, networks: Mapping[str, Facts], remote_names: Collection[str], root: str
+    details: ContainerDetails, networks: Mapping[str, NetworkRow], remote_names: Collection[str], root: str
 ) -> Client:
     """Describe a container. `networks` are Docker's, by name. `root` is its process's root directory."""
     endpoints = read_networks(details)
-    internal = {name for name in endpoints if networks.get(name, {}).get("Internal")}
-    shared = [
-        name for name in endpoints if SHARED_KEY_OPTION in (networks.get(name, {}).get("Options") or ())
-    ]
+    joined = {name: networks[name] for name in endpoints if name in networks}
+    internal = {name for name, network in joined.items() if network.get("Internal")}
+    shared = [name for name, network in joined.items() if SHARED_KEY_OPTION in (network.get("Options") or ())]
     shared.sort(key=lambda name: name in internal)
     host_config = details["HostConfig"]
     mentioned = _list_words(details["Config"]).intersection(remote_names)
@@ -81,13 +81,13 @@ def read_client(
     )
 
 
-def _list_words(config: Facts) -> set[str]:
+def _list_words(config: ContainerConfig) -> set[str]:
     """Return the words in a container's command and environment that could be DNS names."""
-    words = [word for key in ("Entrypoint", "Cmd", "Env") for word in config.get(key) or ()]
+    words = list_config_words(config)
     return set(_NAME.findall(" ".join(words).lower()))
 
 
-def _find_network_server(endpoint: Facts) -> str:
+def _find_network_server(endpoint: EndpointSettings) -> str:
     return str(IPv4Interface((endpoint["IPAddress"], endpoint["IPPrefixLen"])).network.network_address)
 
 
@@ -110,7 +110,7 @@ class ClientSurvey:
         self,
         context: CheckContext,
         report: Report,
-        containers: Sequence[Facts],
+        containers: Sequence[ContainerDetails],
         address: str,
         defaults: Sequence[str],
     ) -> None:
@@ -136,7 +136,7 @@ class ClientSurvey:
         with ThreadPoolExecutor() as executor:
             return list(filter(None, executor.map(self._find_client, self._containers)))
 
-    def _find_client(self, details: Facts) -> Client | None:
+    def _find_client(self, details: ContainerDetails) -> Client | None:
         container = read_running(details)
         if container is None or not container.has_own_network:
             return None
@@ -145,7 +145,7 @@ class ClientSurvey:
                 return self._examine(details, container.pid)
         return None
 
-    def _examine(self, details: Facts, pid: int) -> Client:
+    def _examine(self, details: ContainerDetails, pid: int) -> Client:
         client = read_client(details, self._networks, self._remote_names, f"/proc/{pid}/root")
         servers = client.servers or self._defaults
         if self._address in servers and not client.is_internal:
@@ -161,7 +161,7 @@ class ClientSurvey:
         return client._replace(unresolved_name=name)
 
     def _check_limit(
-        self, limit: LimitedNameCheck, client: Client, details: Facts, pid: int
+        self, limit: LimitedNameCheck, client: Client, details: ContainerDetails, pid: int
     ) -> Finding | None:
         suffix = "." + self._dns["Domain"].lower().strip(".")
         full_names = {name for name in _list_words(details["Config"]) if name.endswith(suffix)}
@@ -172,15 +172,15 @@ class ClientSurvey:
         if name is None:
             return None
         options = {
-            network: self._describe_missing_server(client, endpoints.get(network, {}))
+            network: self._describe_missing_server(client, endpoints.get(network))
             for network in self._networks
         }
         return limit.describe(client.name, name, endpoints, options)
 
-    def _describe_missing_server(self, client: Client, endpoint: Facts) -> str:
+    def _describe_missing_server(self, client: Client, endpoint: EndpointSettings | None) -> str:
         """Return the option that a container needs for the names on an endpoint's network; empty if none."""
         servers = client.servers or self._defaults
-        inner = _find_network_server(endpoint) if endpoint.get("IPAddress") else None
+        inner = _find_network_server(endpoint) if endpoint and endpoint.get("IPAddress") else None
         if inner in servers:
             return ""
         if client.is_internal or client.route_problem:
@@ -189,7 +189,7 @@ class ClientSurvey:
             return ""
         return f"$(weave dns-args), or 'dns: {self._address}' in its Compose file"
 
-    def _pick_remote_service(self, details: Facts) -> list[str]:
+    def _pick_remote_service(self, details: ContainerDetails) -> list[str]:
         """Return one of the project's services on other hosts; more would only add timeouts.
 
         A container with other name servers of its own is meant to do without them.
@@ -200,7 +200,7 @@ class ClientSurvey:
         services = (record.service.lower() for record in self._known)
         return sorted(filter(remote.get, services))[:1]
 
-    def _list_short_names(self, details: Facts) -> set[str]:
+    def _list_short_names(self, details: ContainerDetails) -> set[str]:
         """Return the names of other hosts' containers that this one uses as hosts."""
         services = self._dns.get("Services", ())
         remote = short_names.list_remote_names(details["Id"], self._known, self._local, services)
@@ -208,7 +208,9 @@ class ClientSurvey:
         return short_names.list_needed(details["Config"], remote, read_defaults)
 
 
-def _find_unresolved(names: Collection[str], details: Facts, pid: int, *, asks_lan: bool) -> str | None:
+def _find_unresolved(
+    names: Collection[str], details: ContainerDetails, pid: int, *, asks_lan: bool
+) -> str | None:
     return short_names.find_unresolved(
         set(names) - select_in_hosts_file(details, names, f"/proc/{pid}/root"),
         read_resolv_conf(details),
@@ -216,7 +218,7 @@ def _find_unresolved(names: Collection[str], details: Facts, pid: int, *, asks_l
     )
 
 
-def _read_image_defaults(context: CheckContext, details: Facts) -> Sequence[str]:
+def _read_image_defaults(context: CheckContext, details: ContainerDetails) -> Sequence[str]:
     with suppress(DockerError):  # the image may have been removed
         return read_image_environment(context.settings, details["Image"])
     return ()

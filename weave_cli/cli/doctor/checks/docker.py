@@ -89,10 +89,10 @@ def _check_range(client: Docker, weave_range: Cidr) -> Iterator[Finding]:
 
     With `dockerd --bridge=weave`, Docker also assigns addresses on the weave bridge.
     """
-    network = lookup.inspect_network(client, "bridge") or {}
-    if (network.get("Options") or {}).get("com.docker.network.bridge.name") != BRIDGE:
+    network = lookup.inspect_network(client, "bridge")
+    if not network or (network.get("Options") or {}).get("com.docker.network.bridge.name") != BRIDGE:
         return
-    rows = (network.get("IPAM") or {}).get("Config") or ()
+    rows = network.get("IPAM", {}).get("Config") or ()
     ranges = (row.get("IPRange") or row.get("Subnet") or "" for row in rows)
     docker_range = next((parse_cidr(text) for text in ranges if "." in text), None)
     if docker_range is not None and docker_range.network.overlaps(weave_range.network):

@@ -11,8 +11,8 @@ from weave_cli.base.fixes import Fix, advise
 from weave_cli.base.host_port import WILDCARDS
 from weave_cli.base.settings import is_older
 from weave_cli.cli.doctor.findings import Finding, failure, note, warning
+from weave_cli.engine.api_types import ContainerDetails
 from weave_cli.engine.connection.client import Docker
-from weave_cli.engine.container_values import Facts
 from weave_cli.engine.restarts.restart_advice import advise_on_restart
 
 _MAX_LISTED: Final = 5
@@ -22,7 +22,9 @@ _CORRUPT_SERVER: Final = re.compile(r"^(nameserver|# ExtServers:) .*invalid IP",
 _NDOTS_EFFECT: Final = "Docker then does not forward names without a dot, such as a service on another host"
 
 
-def check_published_port(containers: Iterable[Facts], address: str, port: int) -> Iterator[Finding]:
+def check_published_port(
+    containers: Iterable[ContainerDetails], address: str, port: int
+) -> Iterator[Finding]:
     """Find containers that have the address and port of weaveDNS, or failed to start for lack of them."""
     for details in containers:
         state = details["State"]

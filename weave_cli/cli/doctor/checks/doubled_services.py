@@ -7,13 +7,14 @@ from collections.abc import Collection, Iterator, Sequence
 from weave_cli.base.fixes import advise
 from weave_cli.cli.doctor.checks.second_copies import FIND_DATA, keeps_data
 from weave_cli.cli.doctor.findings import Finding, warning
-from weave_cli.engine.container_values import Facts, read_networks
+from weave_cli.engine.api_types import ContainerRow
+from weave_cli.engine.container_values import read_networks
 from weave_cli.router_api.container_records import ContainerRecord
 
 Double = tuple[ContainerRecord, ContainerRecord]
 
 
-def find_doubles(rows: Sequence[Facts], records: Sequence[ContainerRecord]) -> list[Double]:
+def find_doubles(rows: Sequence[ContainerRow], records: Sequence[ContainerRecord]) -> list[Double]:
     """Pair this host's containers with their copies. rows: from `docker ps`. records: of all hosts."""
     by_id = {record.id: record for record in records}
     local = {row["Id"] for row in rows}

@@ -14,9 +14,9 @@ from weave_cli.cli.doctor.daemon_commands import format_resume
 from weave_cli.cli.doctor.findings import Finding, failure, note, warning
 from weave_cli.deploy.gateway_egress import list_egress_faults
 from weave_cli.engine import lookup
+from weave_cli.engine.api_types import NetworkDetails, NetworkMember
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.connection.errors import QueryError
-from weave_cli.engine.container_values import Facts
 from weave_cli.engine.gateway_settings import is_isolated_by_weave
 from weave_cli.host.devices.port_guard import HAIRPIN, ISOLATED, has_flag
 from weave_cli.host.firewall.docker_rules import DOCKER_RULES_LOST, has_lost_docker_rules
@@ -88,14 +88,14 @@ def advise_on_forwarding(sysctl: str) -> Fix:
     return decide(cost, f"sysctl -w {sysctl}=1") + advise("also in /etc/sysctl.d")
 
 
-def _check_own_address(bridge: Facts) -> Iterator[Finding]:
+def _check_own_address(bridge: NetworkDetails) -> Iterator[Finding]:
     """Docker does not restore the addresses that `nmcli networking off`, for example, removes."""
     link = find_link(DOCKER_GATEWAY_BRIDGE)
     if link is None:
         return
     present = list_addresses(link, with_ipv6=True)
     commands = [] if link.is_up else [f"ip link set {link.name} up"]
-    for pool in (bridge.get("IPAM") or {}).get("Config") or ():
+    for pool in bridge.get("IPAM", {}).get("Config") or ():
         subnet = parse_any_cidr(pool["Subnet"]).subnet
         is_enabled = bridge.get("EnableIPv6") or not isinstance(subnet, Cidr6)
         if is_enabled and all(cidr.subnet != subnet for cidr in present):
@@ -110,7 +110,7 @@ def _check_own_address(bridge: Facts) -> Iterator[Finding]:
         )
 
 
-def _check_settings(client: Docker, bridge: Facts) -> Iterator[Finding]:
+def _check_settings(client: Docker, bridge: NetworkDetails) -> Iterator[Finding]:
     """Check that the bridge has the engine's default options, and an MTU that fits the uplink."""
     try:
         settings = read_host_settings(client)
@@ -138,7 +138,7 @@ def _check_ipv6(client: Docker) -> Iterator[Finding]:
     )
 
 
-def _check_published_ports(client: Docker, endpoints: Mapping[str, Facts]) -> Iterator[Finding]:
+def _check_published_ports(client: Docker, endpoints: Mapping[str, NetworkMember]) -> Iterator[Finding]:
     """Name the containers whose published ports their neighbours on the bridge cannot reach.
 
     This is a note because most containers never connect to a published port.
@@ -170,7 +170,7 @@ def _lacks_userland_proxy() -> bool:
     )
 
 
-def _check_addresses(client: Docker, endpoints: Mapping[str, Facts]) -> Iterator[Finding]:
+def _check_addresses(client: Docker, endpoints: Mapping[str, NetworkMember]) -> Iterator[Finding]:
     """Find containers that connect to addresses on the bridge, typically because a peer advertised one.
 
     A container's own address counts, because its peer on another host often has the same one. This is a note
@@ -178,7 +178,7 @@ def _check_addresses(client: Docker, endpoints: Mapping[str, Facts]) -> Iterator
     """
     gateway = find_interface_address(DOCKER_GATEWAY_BRIDGE)
     for container in lookup.list_running(client):
-        if not (cidr := endpoints.get(container.id, {}).get("IPv4Address")):
+        if container.id not in endpoints or not (cidr := endpoints[container.id].get("IPv4Address")):
             continue
         subnet = IPv4Interface(cidr).network
         with suppress(ProcessLookupError):

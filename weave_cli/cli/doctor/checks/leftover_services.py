@@ -10,6 +10,7 @@ from weave_cli.base.fixes import Fix, advise, decide, offer
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, note
 from weave_cli.engine.connection.client import Docker
+from weave_cli.engine.container_values import read_labels
 from weave_cli.engine.lookup import list_container_rows
 from weave_cli.engine.restarts.restart_advice import advise_on_restart
 from weave_cli.router_api.container_records import ContainerRecord, parse_record
@@ -128,5 +129,5 @@ def _list_stopped(docker: Docker, service: DnsService) -> list[str]:
     return sorted(
         min(row["Names"], key=lambda name: name.count("/")).removeprefix("/")  # the others are links
         for row in list_container_rows(docker, all=True, filters={"label": labels})
-        if read_project(row["Labels"]) and row["State"] in ("created", "exited")
+        if read_project(read_labels(row)) and row["State"] in ("created", "exited")
     )

@@ -8,7 +8,8 @@ from typing import Final
 
 from weave_cli.base.fixes import advise
 from weave_cli.cli.doctor.findings import Finding, warning
-from weave_cli.engine.container_values import Facts, read_networks
+from weave_cli.engine.api_types import ContainerDetails
+from weave_cli.engine.container_values import read_networks
 from weave_cli.router_api.container_records import list_scoped_names
 from weave_cli.router_api.discovery import SERVICE_LABEL
 from weave_cli.router_api.report.dns import list_live_names
@@ -79,7 +80,7 @@ def _list_changes(
         yield option
 
 
-def list_local_names(names: LimitedNames, containers: Iterable[Facts]) -> set[str]:
+def list_local_names(names: LimitedNames, containers: Iterable[ContainerDetails]) -> set[str]:
     """Return the names that this host has added, and those of its containers, without the domain."""
     local = {names.shorten(entry["Hostname"]) for entry in list_live_names(names.own)}
     for details in containers:

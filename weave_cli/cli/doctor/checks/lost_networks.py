@@ -17,8 +17,9 @@ from weave_cli.base.fixes import decide
 from weave_cli.base.names import PLUGIN_DRIVERS
 from weave_cli.base.settings import is_older
 from weave_cli.cli.doctor.findings import Finding, note
+from weave_cli.engine.api_types import ContainerRow
 from weave_cli.engine.connection.client import Docker, read_engine_facts
-from weave_cli.engine.container_values import Facts, read_row_name
+from weave_cli.engine.container_values import read_row_name
 from weave_cli.engine.lookup import inspect_rows, list_container_rows, list_network_rows
 from weave_cli.engine.network_references import find_network_id, read_by_name, read_mode
 from weave_cli.router_api.discovery import SERVICE_LABEL
@@ -47,17 +48,17 @@ def check_lost_networks(client: Docker) -> Iterator[Finding]:
             yield _describe(row, missing, has_failed=row["Id"] in failed)
 
 
-def _find_missing(row: Facts, names: Mapping[str, str], ours: Collection[str]) -> str:
+def _find_missing(row: ContainerRow, names: Mapping[str, str], ours: Collection[str]) -> str:
     """Return the weave network on which the container was created, if it is no longer on it."""
     network = names.get(find_network_id(read_mode(row), names) or "", "")
     return network if network in ours and network not in read_by_name(row, names) else ""
 
 
-def _may_have_failed(row: Facts) -> bool:
+def _may_have_failed(row: ContainerRow) -> bool:
     return row.get("State") in ("created", "exited") and not row["Status"].startswith("Exited (0)")
 
 
-def _describe(row: Facts, network: str, *, has_failed: bool) -> Finding:
+def _describe(row: ContainerRow, network: str, *, has_failed: bool) -> Finding:
     """network: empty if it is unknown."""
     name = read_row_name(row)
     labels = row.get("Labels") or {}

@@ -17,7 +17,8 @@ from weave_cli.base.names import DISCOVERY_DIRECTORY
 from weave_cli.cli.doctor.checks.docker_dns import format_names
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, merge_by_cause, note, warning
-from weave_cli.engine.container_values import Facts, NetworkEndpoint, RunningContainer, mounts_from
+from weave_cli.engine.api_types import ContainerRow
+from weave_cli.engine.container_values import NetworkEndpoint, RunningContainer, mounts_from
 from weave_cli.engine.lookup import list_container_rows, list_network_rows
 from weave_cli.net.roles import HUB_OPTION, Role
 from weave_cli.router_api.network_calls import list_host_copies
@@ -30,7 +31,7 @@ _COST: Final = "A hub reaches every container there, and reconnecting it ends it
 _WEB_PORTS: Final = (80, 443)
 
 #: A container's name, its endpoint, and its row in `docker ps`.
-Spoke = tuple[str, NetworkEndpoint, Facts]
+Spoke = tuple[str, NetworkEndpoint, ContainerRow | None]
 
 
 def check_hubs(context: CheckContext, containers: Sequence[RunningContainer]) -> Iterator[Finding]:
@@ -43,7 +44,7 @@ def check_hubs(context: CheckContext, containers: Sequence[RunningContainer]) ->
         for endpoint in container.endpoints:
             scope = scopes.get(endpoint.network_id)
             if scope and scope.read_role(endpoint) is Role.SPOKE:
-                spoke = container.name, endpoint, rows.get(container.id, {})
+                spoke = container.name, endpoint, rows.get(container.id)
                 spokes.setdefault(endpoint.network_name, []).append(spoke)
     internal = {row["Name"] for row in list_network_rows(context.docker) if row.get("Internal")}
     api = RouterClient(context.settings.http_address)
@@ -66,7 +67,7 @@ def find_missing_hub(
     hub_may_be_offline = any(host["state"] == CopyState.OFFLINE for host in hosts)
     is_reported = False
     for name, endpoint, row in spokes:
-        reads_discovery = mounts_from(row, f"{DISCOVERY_DIRECTORY}/{network}")
+        reads_discovery = row is not None and mounts_from(row, f"{DISCOVERY_DIRECTORY}/{network}")
         fix = decide(_COST, _format_reconnect(name, endpoint), when=f"If {name} is meant to be a hub")
         is_proxy = reads_discovery or (_serves_web(row, is_internal=is_internal) and not hub_may_be_offline)
         if has_no_hub and is_proxy:
@@ -103,12 +104,12 @@ def _may_have_hub(host: HostCopy) -> bool:
     return not is_complete or bool(host["exposure"]) or any(entry["hub"] for entry in host["containers"])
 
 
-def _serves_web(row: Facts, *, is_internal: bool) -> bool:
+def _serves_web(row: ContainerRow | None, *, is_internal: bool) -> bool:
     """Whether a container publishes the ports of a reverse proxy.
 
     Sites that each publish a port of their own need no hub. But an internal network has no use without one.
     """
-    published = (port for port in row.get("Ports") or () if port.get("PublicPort"))
+    published = (port for port in (row and row.get("Ports")) or () if port.get("PublicPort"))
     return any(
         port["PublicPort"] in _WEB_PORTS or (is_internal and port["PrivatePort"] in _WEB_PORTS)
         for port in published

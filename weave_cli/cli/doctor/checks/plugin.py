@@ -19,9 +19,10 @@ from weave_cli.daemon.plugin_options import CONTAINERS_MOUNT, CONTAINERS_OPTION
 from weave_cli.deploy.plugin_sockets import DIRECTORY, find_socket_state
 from weave_cli.deploy.specs import find_option
 from weave_cli.engine import lookup, networks
+from weave_cli.engine.api_types import ContainerRow
 from weave_cli.engine.attachments import list_networks_using
 from weave_cli.engine.connection.client import Docker, read_engine_facts
-from weave_cli.engine.container_values import Facts, OurContainer, read_networks, read_row_name
+from weave_cli.engine.container_values import OurContainer, read_networks, read_row_name
 from weave_cli.engine.restarts.failed_starts import list_failed, list_failed_dependents
 from weave_cli.engine.restarts.reconnection import list_disconnected, list_missed_networks
 from weave_cli.engine.restarts.start_order import list_keys, list_stages, select_dependents
@@ -99,7 +100,7 @@ def _check_endpoints(client: Docker, plugin_networks: Sequence[networks.WeaveNet
             )
 
 
-def _is_refused(client: Docker, row: Facts, network: str) -> bool:
+def _is_refused(client: Docker, row: ContainerRow, network: str) -> bool:
     """Whether the container's last start failed because an older endpoint has its name."""
     refusal = f"endpoint with name {read_row_name(row)} already exists in network {network}"
     return any(refusal in details["State"]["Error"] for details in lookup.inspect_rows(client, [row]).details)
@@ -154,8 +155,9 @@ def _can_correct_hosts_files(client: Docker, plugin: OurContainer) -> bool:
         return True
     if plugin.is_service:
         return find_option(plugin.command, CONTAINERS_OPTION) == directory
-    details = lookup.inspect_container(client, plugin.id) or {}
-    sources = {mount.get("Destination"): mount.get("Source") for mount in details.get("Mounts") or ()}
+    details = lookup.inspect_container(client, plugin.id)
+    mounts = details.get("Mounts") if details else None
+    sources = {mount.get("Destination"): mount.get("Source") for mount in mounts or ()}
     return sources.get(CONTAINERS_MOUNT) == directory
 
 

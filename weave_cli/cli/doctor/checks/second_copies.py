@@ -14,7 +14,8 @@ from weave_cli.attach.records import map_shared_network_ids
 from weave_cli.base.fixes import advise
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, note, warning
-from weave_cli.engine.container_values import Facts, has_restart_policy, read_networks
+from weave_cli.engine.api_types import AnyContainer, ContainerDetails, ContainerRow
+from weave_cli.engine.container_values import has_restart_policy, read_labels, read_networks
 from weave_cli.engine.lookup import inspect_rows, list_container_rows
 from weave_cli.engine.restarts.failed_starts import failed_without_plugin
 from weave_cli.router_api.container_records import parse_record
@@ -33,7 +34,7 @@ def check_second_copies(context: CheckContext) -> Iterator[Finding]:
     labels = [PROJECT_LABEL, SERVICE_LABEL, f"{ONEOFF_LABEL}=False"]
     rows = list_container_rows(client, all=True, filters={"label": labels})
     for row in filter(keeps_data, rows):
-        project, service = row["Labels"][PROJECT_LABEL], row["Labels"][SERVICE_LABEL]
+        project, service = read_labels(row)[PROJECT_LABEL], read_labels(row)[SERVICE_LABEL]
         networks = {shared[name] for name in read_networks(row) if name in shared}
         left = _list_left_networks(row, rows, shared)
         strays = list_other_hosts(report, project, service, left)
@@ -43,12 +44,14 @@ def check_second_copies(context: CheckContext) -> Iterator[Finding]:
                     yield _explain(details, project, service, hosts, is_stray=bool(strays))
 
 
-def list_compose_files(row: Facts) -> list[str]:
+def list_compose_files(row: ContainerRow) -> list[str]:
     """Return the files from which Compose has created a container."""
-    return list(filter(None, row["Labels"].get(_FILES_LABEL, "").split(",")))
+    return list(filter(None, read_labels(row).get(_FILES_LABEL, "").split(",")))
 
 
-def _list_left_networks(row: Facts, rows: Sequence[Facts], shared: Mapping[str, str]) -> set[str]:
+def _list_left_networks(
+    row: ContainerRow, rows: Sequence[ContainerRow], shared: Mapping[str, str]
+) -> set[str]:
     """For a container on bridges only, return the shared networks on which its project belongs.
 
     The project's name is no proof: two hosts may each have their own installation.
@@ -58,8 +61,8 @@ def _list_left_networks(row: Facts, rows: Sequence[Facts], shared: Mapping[str, 
     files = list_compose_files(row)
     if len(files) == 1 and glob("*compose.override.y*ml", root_dir=os.path.dirname(files[0])):
         return set(shared.values())  # Compose has skipped the override
-    project = row["Labels"][PROJECT_LABEL]
-    siblings = (other for other in rows if other["Labels"][PROJECT_LABEL] == project)
+    project = read_labels(row)[PROJECT_LABEL]
+    siblings = (other for other in rows if read_labels(other)[PROJECT_LABEL] == project)
     names = {project, *(name for other in siblings for name in read_networks(other))}
     return {shared[name] for name in names if name in shared}
 
@@ -79,7 +82,7 @@ def list_other_hosts(report: Report, project: str, service: str, networks: Colle
     return sorted(nicknames[origin] or origin for origin in origins if origin in nicknames)
 
 
-def keeps_data(container: Facts) -> bool:
+def keeps_data(container: AnyContainer) -> bool:
     writable = (mount for mount in container.get("Mounts") or () if mount.get("RW"))
     return any(is_data_mount(mount["Type"], mount.get("Source", "")) for mount in writable)
 
@@ -89,16 +92,16 @@ def is_data_mount(kind: str, source: str) -> bool:
     return kind == "volume" or (kind == "bind" and (os.path.isdir(source) or not os.path.exists(source)))
 
 
-def _starts_at_boot(details: Facts) -> bool:
+def _starts_at_boot(details: ContainerDetails) -> bool:
     """Docker starts a stopped container with the policy `always`, and the plugin repeats a failed start."""
     if failed_without_plugin(details):
         return has_restart_policy(details)
-    policy = details["HostConfig"].get("RestartPolicy") or {}
+    policy = details["HostConfig"].get("RestartPolicy", {})
     return details["State"]["Status"] == "exited" and policy.get("Name") == "always"
 
 
 def _explain(
-    details: Facts, project: str, service: str, hosts: Collection[str], *, is_stray: bool
+    details: ContainerDetails, project: str, service: str, hosts: Collection[str], *, is_stray: bool
 ) -> Finding:
     state = "runs here" if details["State"]["Running"] else "would start here at a boot"
     seen = (

@@ -9,7 +9,8 @@ from contextlib import suppress
 from typing import Final
 
 from weave_cli.cli.doctor.checks.docker_dns import list_values
-from weave_cli.engine.container_values import Facts
+from weave_cli.engine.api_types import ContainerConfig
+from weave_cli.engine.container_values import list_config_words
 from weave_cli.router_api.container_records import ContainerRecord, list_scoped_names
 from weave_cli.router_api.report.dns import DnsService
 
@@ -63,14 +64,14 @@ def list_remote_names(
 
 
 def list_needed(
-    config: Facts, remote: Mapping[str, bool], read_defaults: Callable[[], Collection[str]]
+    config: ContainerConfig, remote: Mapping[str, bool], read_defaults: Callable[[], Collection[str]]
 ) -> set[str]:
     """Return the `remote` names that a container's command or environment uses as hosts.
 
     read_defaults: returns the environment of its image. A default such as REDIS_HOST=redis is often unused,
     so it counts only if the name belongs to the container's own project.
     """
-    words = [word for key in ("Entrypoint", "Cmd", "Env") for word in config.get(key) or ()]
+    words = list_config_words(config)
     used = _find_hosts(words) & remote.keys()
     if all(remote[name] for name in used):
         return used
