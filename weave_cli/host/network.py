@@ -52,7 +52,7 @@ from weave_cli.host.netlink.ip_sockets import has_ipv6
 from weave_cli.host.netlink.links import Link, find_link, get_link, list_links, list_ports, remove_link
 from weave_cli.host.netlink.routes import read_underlay_mtu, uses_custom_tables
 from weave_cli.host.system.identity import choose_peer_name
-from weave_cli.host.system.modules import advise_on_modules
+from weave_cli.host.system.modules import describe_loading
 from weave_cli.host.system.sysctls import ensure_sysctls, read_sysctl, set_sysctls
 from weave_cli.net.addresses import Cidr, Cidr6, is_ipv6
 from weave_cli.net.ipv6 import MIN_IPV6_MTU, derive_address6, find_ipv4
@@ -297,7 +297,7 @@ def _try_ipv6_rules(facts: FirewallFacts) -> tuple[bool, str]:
     try:
         return ensure_rules(facts, ipv6=True), ""
     except MissingModulesError as error:
-        return False, f"{error.message}; fix that, and restart the router: {advise_on_modules(error.modules)}"
+        return False, f"{error.message}. {describe_loading(error.modules)}"
     except HostError as error:
         return False, error.message
 

@@ -25,6 +25,14 @@ def make_modules_hint(modules: Sequence[str]) -> str:
     )
 
 
+def describe_loading(modules: Sequence[str]) -> str:
+    """Return the same advice as prose for the router's report, which cannot carry a `Fix`."""
+    return (
+        f"{MODULE_COST}. To go ahead, run '{_format_loading(modules)}' and restart the router;"
+        f" {_explain_boot(modules)}"
+    )
+
+
 def _explain_boot(modules: Sequence[str]) -> str:
     pronoun = "it" if len(modules) == 1 else "them"
     return f"to load {pronoun} at each boot, list {pronoun} in {MODULES_FILE}"

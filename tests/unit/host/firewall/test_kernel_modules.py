@@ -6,6 +6,8 @@ from pytest_mock import MockerFixture
 from tests.advice import decided
 from weave_cli.base.errors import HostError
 from weave_cli.cli.doctor.checks.host import check_kernel
+from weave_cli.cli.output.wrapping import wrap_prose
+from weave_cli.host import network
 from weave_cli.host.firewall.kernel_modules import MissingModulesError, find_missing_modules
 
 
@@ -59,3 +61,14 @@ def test_a_missing_legacy_table_names_its_modules() -> None:
     error = MissingModulesError(find_missing_modules(stderr))
     assert "modprobe -a ip6_tables ip6table_filter\n" in str(error.hint)
     assert "/etc/modules-load.d" in str(error.hint)
+
+
+@pytest.mark.parametrize("columns", range(40, 81, 8))
+def test_the_reason_for_missing_ipv6_keeps_its_command_whole(columns: int, mocker: MockerFixture) -> None:
+    """Errors and notices quote it as plain text, so a shell comment in it would be wrapped like prose."""
+    mocker.patch("os.uname").return_value.release = "6.1.0-41-arm64"
+    mocker.patch.object(network, "has_ipv6", return_value=True)
+    mocker.patch.object(network, "ensure_rules", side_effect=MissingModulesError(["ip6_tables", "xt_CT"]))
+    _, reason = network._try_ipv6_rules(mocker.Mock())
+    assert "#" not in reason and "/etc/modules-load.d" in reason
+    assert any("'modprobe -a ip6_tables xt_CT'" in line for line in wrap_prose(reason, columns))
