@@ -6,6 +6,7 @@ the file that `weave launch` writes for the router contains both the new and the
 
 from __future__ import annotations
 
+import codecs
 import os
 import stat
 from base64 import b64decode, b64encode
@@ -82,6 +83,8 @@ def has_invisible_characters(password: bytes) -> bool:
 
     Hosts compare passwords byte for byte, so that makes a different password.
     """
+    if password.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        return True  # in UTF-16, letters such as Cyrillic ones look like random bytes
     if any(byte < 0x20 and byte not in b"\0\t\r\n" for byte in password):
         return False  # random bytes, which no editor has written
     text = password.decode(errors="surrogateescape")

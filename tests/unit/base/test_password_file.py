@@ -70,6 +70,7 @@ def test_oversized_or_unreadable_file_is_rejected(file: Path, tmp_path: Path) ->
         (b"\xef\xbb\xbfwEaVe", True),
         ("wEaVe".encode("utf-16"), True),
         ("wEaVe".encode("utf-16-be"), True),
+        ("пароль".encode("utf-16"), True),
         (b"wEaVe ", True),
         (b"\twEaVe", True),
         (b"wEaVe\n", True),
