@@ -25,6 +25,8 @@ _FILE = re.compile(
 )
 _LINK = re.compile(r"\]\((?!https?:|mailto:)([^)#\s]*)#([^)\s]+)\)")
 
+_IMPORT = re.compile(r"^ *from ((?:tests|weave_cli)[\w.]*) import (\w+)", re.MULTILINE)
+
 
 def _list_prose(path: Path) -> Iterator[tuple[int, str]]:
     """Comments and docstrings of a source file, with their lines."""
@@ -59,6 +61,25 @@ def test_files_that_are_named_exist() -> None:
         for line, text in (_list_prose(path) if path.suffix == ".py" else enumerate(content.splitlines(), 1))
         for file, anchor in _FILE.findall(text)
         if not _is_there(file, anchor)
+    ] == []
+
+
+@cache
+def _can_import(module: str, name: str) -> bool:
+    path = ROOT / module.replace(".", "/")
+    if (path / name).is_dir() or (path / f"{name}.py").exists():
+        return True
+    source = file if (file := path.with_suffix(".py")).exists() else path / "__init__.py"
+    return source.exists() and re.search(rf"\b{name}\b", source.read_text()) is not None
+
+
+def test_imports_lead_to_modules() -> None:
+    """Also those of programs in strings, which no tool follows when a module moves."""
+    assert [
+        f"{path.relative_to(ROOT)}: {module}.{name}"
+        for path in SOURCES
+        for module, name in _IMPORT.findall(path.read_text())
+        if not _can_import(module, name)
     ] == []
 
 

@@ -211,7 +211,7 @@ def test_two_labs_do_not_collide(lab: Lab, host: LabHost) -> None:
 
 _DOOMED = """
 import sys, time
-from tests.lab import engines
+from tests.lab.harness import engines
 from tests.lab.harness.hosts import Lab
 
 lab = Lab(engines.prepare(engines.DEFAULT))
