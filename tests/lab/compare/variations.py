@@ -85,6 +85,7 @@ MASKS: Final = (
 IGNORED: Final = (
     r"^container \S+ \.GraphDriver$",  # Docker's layers
     r"\.Router\.MACs$",  # learned from traffic
+    r"^file /var/lib/weave-config/discovery/weave\.db \.database$",  # the backup follows on a timer
 )
 
 #: Lists and texts whose order follows from random IDs, or from timing.
