@@ -178,8 +178,12 @@ def test_a_host_that_is_connected_over_ipv6_only_counts_once(
         host.run("weave launch-router $HOST2", timeout=240)
         other.run("weave launch-router [$HOST1_IPV6]:6783", timeout=240)
         wait_for_connections(host, 1)
-        page = ask_router(host, "/overview")
-        assert [entry["label"] for entry in page["hosts"]] == ["host1", "host2"]
+        # While the hosts agree on the lower MTU of IPv6, the other host needs attention and comes first.
+        until(
+            lambda: [row["label"] for row in ask_router(host, "/overview")["hosts"]] == ["host1", "host2"],
+            30,
+            "the page lists each host once",
+        )
         assert f"-> {other.ip}:6783" in host.run("weave status connections"), "the target is still listed"
         assert {row["verdict"] for row in diagnose(host) if row["code"] == "connections.state"} == {"note"}
     finally:
