@@ -27,7 +27,7 @@ services:
       - --entrypoints.public-http.http.redirections.entrypoint.to=public
       - --entrypoints.public.address=:443
       - --entrypoints.public.http.tls.certresolver=letsencrypt
-      # The time for an upload; the default is 60 s. With 0, a client could hold a connection open forever.
+      # The time for an upload; the default is 60 s. A slow client can hold a connection for just as long.
       - --entrypoints.public.transport.respondingtimeouts.readtimeout=1h
       # Without an address, Traefik registers a new account after each restart, and Let's Encrypt limits those.
       - --certificatesresolvers.letsencrypt.acme.email=${EMAIL:?set it in .env}
