@@ -53,6 +53,8 @@ class RouterRoutes:
         self._router = router
         self._clients = clients
         self._rendering = asyncio.Lock()
+        # An upgrade replaces the files under a running service, and the page must match `overview`.
+        self._page = load_page()
 
     def routes(self) -> list[web.RouteDef]:
         without_allocator = [web.delete("/peer/{id}", self.take_over_nothing)]
@@ -125,7 +127,7 @@ class RouterRoutes:
         return text_response(text, status=200 if ready else 503)
 
     async def page(self, _request: web.Request) -> web.Response:
-        body, headers = load_page()
+        body, headers = self._page
         return web.Response(body=body, headers=headers)
 
     async def overview(self, _request: web.Request) -> web.Response:

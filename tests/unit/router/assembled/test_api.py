@@ -11,7 +11,7 @@ from weave_cli.base.names import TEST_DEVICE
 from weave_cli.base.settings import read_settings
 from weave_cli.deploy.router_call import call_router
 from weave_cli.net.addresses import parse_cidr
-from weave_cli.router.http import access, server, subsystem
+from weave_cli.router.http import access, server, status_page, subsystem
 from weave_cli.router_api.network_calls import accept_network
 from weave_cli.router_api.sync import RouterClient, RouterStartingError
 
@@ -115,6 +115,14 @@ async def test_responder_serves_a_connectivity_test_until_the_router_stops(mesh)
     assert not other.kernel.networks and other.kernel.is_listening_on(TEST_DEVICE)
     await other.stop()
     assert not other.kernel.is_listening_on(TEST_DEVICE)
+
+
+async def test_a_router_keeps_its_own_status_page_when_a_release_is_installed(mesh, monkeypatch, tmp_path):
+    status_page.load_page.cache_clear()
+    (host,) = await mesh.launch(1)
+    (tmp_path / "status_page.html").write_text("another release's page")
+    monkeypatch.setattr(status_page, "__file__", str(tmp_path / "status_page.py"))
+    assert "<script>" in await host.call("GET", "/")
 
 
 async def test_a_command_waits_until_the_router_is_ready(mesh):
