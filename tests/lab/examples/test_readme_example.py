@@ -10,10 +10,13 @@ from typing import Final
 import pytest
 
 from tests.lab import demo
+from tests.lab.compose import compose_plugin
 from tests.lab.examples.first_example import check_names_and_status
 from tests.lab.examples.tutorial import ROOT
+from tests.lab.harness.engines import INSTALLED
 from tests.lab.harness.hosts import LabHost
 from tests.lab.harness.terminal import Terminal
+from tests.lab.helpers.checks import wait_for_ping
 from tests.lab.helpers.operations import at_once, wait_for_connections
 
 _HOSTS: Final = ("host1$", "host2$")
@@ -21,8 +24,17 @@ _EVERY_HOST: Final = "every-host$"
 _CONTAINER: Final = "root@container:/#"
 #: Not for lab hosts, which have weave already. tests/packaging/test_pipx.py runs the first of these.
 _OTHER_COMMANDS: Final = ("sudo PIPX_HOME=", "make ")
-#: These lines need the reader's own Compose project. The tutorial's test runs the command on a project.
-_NEEDS_A_PROJECT: Final = "$ weave place "
+_PLACE: Final = "weave place "
+#: Stands for the reader's own Compose project.
+_PROJECT: Final = """\
+services:
+  web: &service {image: busybox, init: true, command: sleep 1d, depends_on: [db]}
+  cache: {<<: *service, depends_on: []}
+  db: {<<: *service, depends_on: [], volumes: ["data:/data"]}
+volumes:
+  data:
+"""
+_IN_PROJECT: Final = "mkdir -p /tmp/shop && cd /tmp/shop"
 _SHELL_PROMPT: Final = r"(?m)^/ # "
 
 
@@ -30,7 +42,7 @@ def _read_steps() -> Iterator[tuple[str, str]]:
     """The prompt and the command of each line in the README's blocks of commands."""
     for language, block in re.findall(r"(?ms)^```(\w*)\n(.*?)^```", (ROOT / "README.md").read_text()):
         for line in () if language else block.splitlines():
-            if not line.startswith(_OTHER_COMMANDS) and _NEEDS_A_PROJECT not in line:
+            if not line.startswith(_OTHER_COMMANDS):
                 prompt, _, command = line.partition(" ")
                 assert prompt in (*_HOSTS, _EVERY_HOST, _CONTAINER), f"which host runs this? {line}"
                 for host_prompt in _HOSTS if prompt == _EVERY_HOST else (prompt,):
@@ -50,8 +62,23 @@ def _type_into_container(terminal: Terminal, steps: Iterator[tuple[str, str]]) -
     return output
 
 
+def _spread_a_project(steps: list[tuple[LabHost, str]]) -> None:
+    """Run the block with `weave place`, and then the command that the text gives to undo it."""
+    for host, command in steps:
+        compose_plugin.install(host)
+        host.run(f"{_IN_PROJECT} && cat >compose.yaml", stdin=_PROJECT)
+        host.run(f"{_IN_PROJECT} && {command}", timeout=180)
+    assert [host.run(f"{_IN_PROJECT} && docker compose ps --services").split() for host, _ in steps] == [
+        ["db"],
+        ["cache", "web"],
+    ]
+    wait_for_ping(steps[-1][0], "shop-web-1", "db")
+    for host, _ in steps:
+        host.run(f"{_IN_PROJECT} && docker compose down && rm -r /tmp/shop")
+
+
 @pytest.mark.smoke
-def test_the_examples_of_the_readme(two_hosts: tuple[LabHost, LabHost]) -> None:
+def test_the_examples_of_the_readme(two_hosts: tuple[LabHost, LabHost], engine: str) -> None:
     first = two_hosts[0]
     hosts = {f"{host.name}$": host for host in two_hosts}
     first.run("docker images -aq --filter label=works.weave.content | xargs -r docker rmi -f")
@@ -69,6 +96,10 @@ def test_the_examples_of_the_readme(two_hosts: tuple[LabHost, LabHost]) -> None:
                 terminal.wait_for(_SHELL_PROMPT)
                 check_names_and_status(*two_hosts)
                 shown += _type_into_container(terminal, steps)
+        elif command.startswith(_PLACE):
+            block = [(prompt, command), next(steps)]
+            if engine != INSTALLED:  # `make test` downloads nothing, so it has no Compose
+                _spread_a_project([(hosts[name], line) for name, line in block])
         else:
             shown += demo.run_and_echo(hosts[prompt], command)
 
