@@ -109,7 +109,7 @@ def _compare(hosts: Hosts, stack: ExitStack, options: Options, *, is_encrypted: 
         for name in ("weave", _ISOLATED)
         if _is_filtered(one)  # otherwise there is no shortcut, and counting would slow every frame
     }
-    connections = {name: _connect(path, stack) for name, path in paths.items()}
+    connections = {name: path.connect(stack) for name, path in paths.items()}
     costs = measure_costs(connections, options.seconds)
     for name in ("weave", _OVERLAY, _ROUTED_DOCKER):
         if name in paths:
@@ -228,13 +228,6 @@ def _start_pair(hosts: Hosts, network: str) -> Path:
     command = f"docker inspect -f '{template}' $(docker run -d --init --net={network} busybox sleep 1d)"
     (near, _), (far, address) = (host.run(command).split() for host in hosts)
     return Path(hosts, (near, far), address)
-
-
-def _connect(path: Path, stack: ExitStack) -> Connection:
-    near, far = (
-        str(host.outside(f"/proc/{pid}/ns/net")) for host, pid in zip(path.hosts, path.pids, strict=True)
-    )
-    return Connection(near, far, path.target, stack)
 
 
 def _list_rows(title: str, samples: Mapping[str, list[float]], unit: str) -> Iterator[Row]:

@@ -5,11 +5,13 @@ from __future__ import annotations
 import json
 import re
 import time
+from contextlib import ExitStack
 from dataclasses import dataclass
 from typing import Final
 
 from tests.bench.docker_hosts import Hosts
 from tests.bench.measure import BenchError
+from tests.bench.path_cost import Connection
 from tests.lab.harness.hosts import LabHost
 
 #: 200 pings in total, in small alternating groups.
@@ -25,6 +27,12 @@ class Path:
     hosts: Hosts
     pids: tuple[str, str]
     target: str
+
+    def connect(self, stack: ExitStack) -> Connection:
+        near, far = (
+            str(host.outside(f"/proc/{pid}/ns/net")) for host, pid in zip(self.hosts, self.pids, strict=True)
+        )
+        return Connection(near, far, self.target, stack)
 
     def gigabits(self, seconds: int) -> float:
         """Return the throughput of one TCP stream in Gbit/s, measured at the receiver."""
