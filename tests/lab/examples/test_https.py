@@ -32,7 +32,7 @@ from tests.lab.harness.hosts import Lab, LabHost
 from tests.lab.helpers.checks import until
 from tests.lab.helpers.isolation_probes import Namespace
 from tests.lab.helpers.nat import translating
-from tests.lab.helpers.operations import list_problems
+from tests.lab.helpers.operations import list_problems, report
 from tests.lab.helpers.queries import enter, find_pid
 from tests.lab.peers.health import wait_until_ok
 
@@ -42,9 +42,11 @@ _UPLOAD_S: Final = 65
 
 
 @pytest.mark.timeout(1200)
+@pytest.mark.parametrize("is_complete", [False, pytest.param(True, marks=pytest.mark.night)])
 def test_a_server_publishes_a_site_at_home_and_reaches_nothing_else(
-    lab: Lab, spare_pair: tuple[LabHost, LabHost]
+    lab: Lab, spare_pair: tuple[LabHost, LabHost], is_complete: bool
 ) -> None:
+    """CI leaves out the steps that have cheaper tests, such as those of `--only-networks`."""
     server, home = spare_pair
     with translating(lab) as hide, internet_beside(server) as internet:
         hide(home, server)
@@ -57,6 +59,7 @@ def test_a_server_publishes_a_site_at_home_and_reaches_nothing_else(
         database = find_pid(home, "photos-db-1")
 
         follow_guide(server, home)
+        assert report(home)["OnlyNetworks"] == ["edge"]
         check_sites(internet)
         https_variants.add_game_ports(server)
         check_sites(internet)
@@ -67,7 +70,8 @@ def test_a_server_publishes_a_site_at_home_and_reaches_nothing_else(
             check_password_and_redirection(internet)
             check_broadcasts_stay_in_project(home)
             check_other_project_is_blocked(home)
-            check_second_project(internet, server, home)
+            if is_complete:
+                check_second_project(internet, server, home)
             https_labels.check_real_project(internet, server, home)
             assert internet.count_accounts() == 1, "the restarted Traefik has kept its account"
             https_variants.check_tcp_and_udp(internet, server, home)
@@ -80,7 +84,10 @@ def test_a_server_publishes_a_site_at_home_and_reaches_nothing_else(
         with internet.block_authority():
             check_sites_return(internet, server, home)
         check_renewal_without_weave(internet, server)
-        check_server_reaches_nothing_else(internet, server, home)
+        if is_complete:
+            check_server_reaches_nothing_else(internet, server, home)
+        else:
+            home.run("weave relaunch --unset only-networks", timeout=180)  # so that home follows the new edge
         check_new_edge(internet, server, home)
 
 
@@ -180,12 +187,14 @@ def check_server_reaches_nothing_else(internet: Internet, server: LabHost, home:
 
     until(has_all_effects, 120, "without the option, each command has its effect")
     check_database_stays_private(home)
+    home.run("docker rm -f client")
+    server.run("docker rm -f intruder")
 
 
 def check_new_edge(internet: Internet, server: LabHost, home: LabHost) -> None:
     """The sites work after edge was created again with isolation, also with Debian 13's Compose."""
-    in_project(home, "docker rm -f client && docker compose down")
-    in_project(server, "docker rm -f intruder && docker compose down")
+    for host in (home, server):
+        in_project(host, "docker compose down")
     (create,) = re.findall(r"^server\$ (weave network create .+)$", GUIDE, re.MULTILINE)
     without_isolation = create.replace(" --isolate-containers", "")
     server.run(f"weave network rm edge && {without_isolation} && weave discovery enable edge", timeout=120)
