@@ -21,11 +21,26 @@ from tests.lab.examples.internet import Internet, internet_beside
 from tests.lab.harness.hosts import Lab, LabHost
 from tests.lab.helpers.checks import until
 from tests.lab.helpers.nat import translating
+from tests.lab.helpers.operations import launch_invited
 from tests.lab.peers.health import wait_until_ok
 
 _STARTS: Final = "docker inspect -f '{{.Name}} {{.State.StartedAt}}' $(docker ps -q)"
 
 
+def test_doctor_reminds_of_the_revocation(two_hosts: tuple[LabHost, LabHost]) -> None:
+    """The advice of the next test's second order, without the guide's projects."""
+    server, home = two_hosts
+    launch_invited(two_hosts, "--proxy=false")
+    server.run("weave network create edge")
+    home.run("weave network wait edge")
+    server.replace()
+    server.sh(f"ping -c 1 -W 0.1 {home.ip}")  # so that home learns its new MAC address
+    invite_first(server, home)
+    wait_until_ok(home, 2)
+    assert "absent" not in home.run("weave status members")
+
+
+@pytest.mark.night
 @pytest.mark.timeout(900)
 def test_server_is_replaced_in_both_orders(lab: Lab, spare_pair: tuple[LabHost, LabHost]) -> None:
     server, home = spare_pair
