@@ -1,6 +1,8 @@
-"""An encrypting router may tune its devices in /sys, and launches as well where it may not."""
+"""An encrypting router may tune its devices in /sys, and launches as well where it may not.
 
-from tests.lab.harness.systemd import boot_with_systemd
+test_services.py checks the same for the service.
+"""
+
 from tests.lab.helpers.queries import ask_router
 from tests.lab.launch.containers import run
 from weave_cli.base.names import VIRTUAL_DEVICES, VIRTUAL_DEVICES_MOUNT
@@ -12,17 +14,11 @@ exec runc "$@"
 """
 #: The lab's kernel may lack WireGuard, so the bridge stands in for its device.
 _SETTING = "weave/gro_flush_timeout"
-_READ_ONLY_SYS = "mount -o remount,bind,ro /sys"
 
 
 def _can_container_tune(host):
     program = f"open('{VIRTUAL_DEVICES_MOUNT}/{_SETTING}', 'wb', buffering=0).write(b'0')"
     return host.sh(f'docker exec weave python -c "{program}"').status == 0
-
-
-def _can_service_tune(host):
-    pid = host.run("systemctl show --value -p MainPID weave-router")
-    return host.sh(f"echo 0 >/proc/{pid}/root{VIRTUAL_DEVICES}/{_SETTING}").status == 0
 
 
 def _launch_encrypted(host):
@@ -51,16 +47,6 @@ def test_launch_works_if_the_mount_is_refused(spare_host):
 
 
 def test_launch_works_if_sys_is_read_only(spare_host):
-    spare_host.run(_READ_ONLY_SYS)
+    spare_host.run("mount -o remount,bind,ro /sys")
     _launch_encrypted(spare_host)
     assert not _can_container_tune(spare_host)
-
-
-def test_the_service_may_tune_devices_unless_sys_is_read_only(spare_host):
-    host = spare_host
-    boot_with_systemd(host)
-    run(host, "weave launch --encrypt && weave install-service")
-    assert _can_service_tune(host)
-    host.run(_READ_ONLY_SYS)
-    run(host, "systemctl restart weave-router && systemctl is-active weave-router")
-    assert not _can_service_tune(host)

@@ -10,6 +10,7 @@ from tests.lab.helpers.operations import address, report, start
 from tests.lab.launch.backups import check_restoration
 from tests.lab.launch.containers import LIMIT_S, ON_SHOP, RUN, SLEEP, list_running, run
 from tests.lab.launch.interrupted_changes import check_recovers, wait_for_daemon
+from weave_cli.base.names import VIRTUAL_DEVICES
 
 _UNITS = "/etc/systemd/system/weave-router.service /etc/systemd/system/weave-plugin.s*"
 _LIST_FILES = f"ls {_UNITS} /var/lib/weave-service"
@@ -67,6 +68,7 @@ def test_no_container_is_left_down(booting):
     host.run("weave network create depot")
     check_restoration(host, "weave stop && rm -r /var/lib/weave-service", "depot", "newest")
     assert host.run("systemctl is-active weave-router") == "active"
+    check_router_may_tune_devices_unless_sys_is_read_only(host)
 
 
 def crash_docker_without_the_plugin(host):
@@ -89,6 +91,18 @@ def check_router_sandbox(host):
     for directory in ("/etc", "/root", "/usr", "/var/lib/weave-config"):
         host.run(f"{inside} test ! -w {directory}")
     assert "cannot set sysctls" not in host.run("journalctl -u weave-router")
+
+
+def check_router_may_tune_devices_unless_sys_is_read_only(host):
+    def can_tune():
+        """The lab's kernel may lack WireGuard, so the bridge stands in for its device."""
+        pid = host.run("systemctl show --value -p MainPID weave-router")
+        return host.sh(f"echo 0 >/proc/{pid}/root{VIRTUAL_DEVICES}/weave/gro_flush_timeout").status == 0
+
+    assert can_tune()
+    host.run("mount -o remount,bind,ro /sys")
+    run(host, "systemctl restart weave-router && systemctl is-active weave-router")
+    assert not can_tune()
 
 
 @pytest.mark.night
