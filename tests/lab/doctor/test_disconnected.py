@@ -2,12 +2,15 @@
 
 import time
 
+import pytest
+
 from tests.lab.doctor.diagnosis import LIMIT_S, diagnose, find_fix
 from tests.lab.helpers.checks import until
 from tests.lab.helpers.operations import start
 from weave_cli.plugin.docker_networks import _RECHECK_S
 
 
+@pytest.mark.night
 def test_the_fix_lets_the_container_start_again(host):
     host.run("weave launch --proxy=false", timeout=LIMIT_S)
     start(host, "db", "--net=weave")

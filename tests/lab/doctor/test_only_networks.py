@@ -15,18 +15,28 @@ from weave_cli.router_api.report.host_states import list_hosts
 
 
 @pytest.mark.timeout(900)
-def test_the_limit_is_never_lost_silently(lab: Lab, two_hosts: tuple[LabHost, LabHost]) -> None:
+def test_commands_explain_the_limit(lab: Lab, two_hosts: tuple[LabHost, LabHost]) -> None:
     server, home = two_hosts
-    server.run("weave launch --encrypt && weave network create edge", timeout=180)
-    server.run("weave network create office")
-    line = f"weave launch --join {server.run('weave invite -q')}"
-    assert "lists egde, but the mesh has only edge, office" in launch(home, f"{line} --only-networks egde")
-    assert "lists ofice, but" in launch(home, "weave relaunch --only-networks edge,ofice")
-
+    join_with_misspelled_lists(server, home, "--proxy=false")
     check_excluded_network(home)
     check_advice_of_expose(home)
     check_connectivity(lab, server, home)
+
+
+@pytest.mark.night
+@pytest.mark.timeout(900)
+def test_the_limit_is_never_lost_silently(two_hosts: tuple[LabHost, LabHost]) -> None:
+    server, home = two_hosts
+    join_with_misspelled_lists(server, home)
     check_return_after_revocation(server, home)
+
+
+def join_with_misspelled_lists(server: LabHost, home: LabHost, options: str = "") -> None:
+    server.run(f"weave launch --encrypt {options} && weave network create edge", timeout=180)
+    server.run("weave network create office")
+    line = f"weave launch --join {server.run('weave invite -q')} {options}"
+    assert "lists egde, but the mesh has only edge, office" in launch(home, f"{line} --only-networks egde")
+    assert "lists ofice, but" in launch(home, "weave relaunch --only-networks edge,ofice")
 
 
 def launch(host: LabHost, command: str) -> str:

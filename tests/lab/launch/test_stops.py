@@ -61,6 +61,7 @@ def test_no_call_fails_while_the_plugin_restarts(spare_host):
     assert host.sh("systemctl is-active docker").stdout == "inactive\n"
 
 
+@pytest.mark.night
 def test_docker_never_waits_for_the_plugin_after_a_slow_container(host):
     run(host, "weave launch --proxy=false")
     script = 'trap "sleep 20; exit" TERM; touch /ready; while :; do sleep 0.5; done'

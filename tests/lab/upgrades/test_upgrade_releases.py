@@ -111,6 +111,7 @@ def _populate(host, echo_address):
     return addresses, {("alias", addresses["attached"]), ("gate", exposed)}
 
 
+@pytest.mark.night
 def test_doctors_fix_restores_a_flag_that_an_earlier_router_leaves_wrong(spare_host):
     host = spare_host
     install_release(host, "0e1c3440")  # the last release that does not restore flags
