@@ -74,14 +74,14 @@ def prune_and_cut_power(host):
 @pytest.mark.plain_hosts
 @pytest.mark.timeout(1500)
 @pytest.mark.parametrize(
-    ("as_services", "count"),
+    ("as_services", "count", "boots"),
     [
-        (True, _PROJECT_SIZE + 1),
-        pytest.param(True, 40, marks=pytest.mark.night),
-        pytest.param(False, 40, marks=pytest.mark.night),
+        (True, _PROJECT_SIZE + 1, [prune_and_reboot]),
+        pytest.param(True, 40, [prune_and_reboot, prune_and_cut_power], marks=pytest.mark.night),
+        pytest.param(False, 40, [prune_and_reboot, prune_and_cut_power], marks=pytest.mark.night),
     ],
 )
-def test_all_containers_return_with_their_networks(spare_pair, as_services, count):
+def test_all_containers_return_with_their_networks(spare_pair, as_services, count, boots):
     server, home = spare_pair
     if as_services:
         at_once(*(lambda host=host: boot_with_systemd(host) for host in spare_pair))
@@ -98,7 +98,7 @@ def test_all_containers_return_with_their_networks(spare_pair, as_services, coun
         until(lambda: list_running(host) >= before[host].keys(), LIMIT_S, f"all run after {event.__name__}")
         assert read_networks(host, with_addresses=keeps_addresses) == before[host], event.__name__
 
-    for event in (change_settings, prune_and_reboot, prune_and_cut_power):
+    for event in (change_settings, *boots):
         at_once(*(lambda host=host, event=event: check(host, event) for host in spare_pair))
         for name in ("photos-app-1", "alias0"):
             wait_for_ping(server, "traefik", name, timeout=90)
