@@ -2,6 +2,8 @@
 
 import json
 
+import pytest
+
 from tests.lab.compose import compose_plugin
 from tests.lab.compose.shop import DOCS
 from tests.lab.helpers.checks import until, wait_for_ping
@@ -27,10 +29,23 @@ services:
 """
 
 
-def test_the_compose_file_of_the_documentation(spare_pair):
+def test_the_compose_file_of_the_documentation(launched_pair):
+    check_site(*launched_pair)
+    check_project_on_both_networks(*launched_pair)
+    check_network_outlasts_site(launched_pair[0])
+
+
+@pytest.mark.night
+def test_projects_work_after_a_live_restore(spare_pair):
     # After a start with live-restore, Docker 28.5 rejects host-gateway, so no other test may get these hosts.
-    host1, host2 = spare_pair
     launch_joined(spare_pair)
+    check_site(*spare_pair)
+    check_live_restore(*spare_pair)
+    check_project_on_both_networks(*spare_pair)
+    check_network_outlasts_site(spare_pair[0])
+
+
+def check_site(host1, host2):
     compose_plugin.install(host1)
     example = (DOCS / "guides/networks.md").read_text().partition("\n```yaml\n")[2].partition("```\n")[0]
     host1.run("docker compose -p site -f - up -d", stdin=_SITE + example)
@@ -39,10 +54,10 @@ def test_the_compose_file_of_the_documentation(spare_pair):
     assert host2.run("docker exec far wget -qO- http://web.weave.local:8000/hostname") == "web.weave.local"
     wait_for_ping(host1, "site-web-1", "far.weave.local")
 
-    check_live_restore(host1, host2)
-    check_project_on_both_networks(host1, host2)
-    host1.run("docker compose -p site down")
-    assert host1.run("docker network ls -q --filter name=^weave$")
+
+def check_network_outlasts_site(host):
+    host.run("docker compose -p site down")
+    assert host.run("docker network ls -q --filter name=^weave$")
 
 
 def check_live_restore(host1, host2):
