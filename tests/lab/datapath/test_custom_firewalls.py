@@ -75,25 +75,36 @@ def check_wireguard_port_with_trusted_subnets(host):
     assert find_fixes(host) == {}
 
 
+def check_own_nftables_rules(host, peer):
+    # The chain `forward` sees the traffic between containers only while bridges are filtered.
+    host.run("nft -f -", stdin=_NFTABLES)
+    host.set_bridge_filter(True)
+    assert _CUT_OFF in launch_with_containers(host, "$HOST1")
+    host.set_bridge_filter(False)
+    wait_for_ping(host, "one-host2", address(host, "two-host2"))
+    # Without root, doctor uses the programs of the image.
+    assert set(find_fixes(host, AS_DOCKER_USER)) == {"firewall.policy", "firewall.dns"}
+    host.set_bridge_filter(True)
+    apply_fixes(host, peer, "firewall.policy", "firewall.bridge", "firewall.dns")
+    check_connection(peer, host)
+
+
+def test_a_host_with_its_own_nftables_rules(two_hosts):
+    first, second = two_hosts
+    assert _CUT_OFF not in first.run("weave launch --proxy=false 2>&1", timeout=300)
+    start(first, "one-host1", f"--net=weave {DNS}")
+    with firewalls_on(second):
+        check_own_nftables_rules(second, first)
+
+
+@pytest.mark.night
 def test_a_host_with_ufw_and_one_with_its_own_nftables_rules(two_hosts):
     first, second = two_hosts
     with firewalls_on(first, with_nft=False), firewalls_on(second):
         first.run("ufw --force enable")
         assert _CUT_OFF not in launch_with_containers(first)
         apply_fixes(first, second, "firewall.policy")
-
-        # The chain `forward` sees the traffic between containers only while bridges are filtered.
-        second.run("nft -f -", stdin=_NFTABLES)
-        second.set_bridge_filter(True)
-        assert _CUT_OFF in launch_with_containers(second, "$HOST1")
-        second.set_bridge_filter(False)
-        wait_for_ping(second, "one-host2", address(second, "two-host2"))
-        # Without root, doctor uses the programs of the image.
-        assert set(find_fixes(second, AS_DOCKER_USER)) == {"firewall.policy", "firewall.dns"}
-        second.set_bridge_filter(True)
-        apply_fixes(second, first, "firewall.policy", "firewall.bridge", "firewall.dns")
-
-        check_connection(first, second)
+        check_own_nftables_rules(second, first)
         check_wireguard_port_with_trusted_subnets(first)
 
 

@@ -1,5 +1,7 @@
 """Containers stay connected while firewalld starts, reloads and restarts."""
 
+import pytest
+
 from tests.lab.helpers.checks import wait_for_ping
 from tests.lab.helpers.firewalls import firewalls_on, start_firewalld, stop_firewalld
 
@@ -61,6 +63,13 @@ def check_reloads_with_dockers_zone(host):
 
 
 def test_containers_reach_each_other(host):
+    with firewalls_on(host, with_nft=False):
+        start_firewalld(host)
+        check_reloads_with_dockers_zone(host)
+
+
+@pytest.mark.night
+def test_firewalld_is_first_started_after_the_router(host):
     with firewalls_on(host, with_nft=False):
         check_start_after_the_router(host)
         check_reloads_with_dockers_zone(host)
