@@ -3,6 +3,8 @@
 import json
 import shlex
 
+import pytest
+
 from tests.lab.compose import compose_plugin
 from tests.lab.discovery.discovery_client import directory, discovering, list_codes, list_containers
 from tests.lab.discovery.load import REQUEST, repeating
@@ -39,22 +41,25 @@ def wait_for_site(server, version):
     until(lambda: server.run(REQUEST) == version, 120, f"Traefik serves {version}")
 
 
-def test_site_follows_its_only_replica(lab, joined_pair):
+@pytest.mark.parametrize("has_all_steps", [False, pytest.param(True, marks=pytest.mark.night)])
+def test_site_follows_its_only_replica(lab, joined_pair, has_all_steps):
     server, home = joined_pair
     compose_plugin.install(home)
     with discovering(server, "shop", "--real-names"):
         start_traefik(server, "traefik", directory("shop"), "--net=shop -p 8080:80")
         deploy(home, "first", healthcheck=_ONE_CHECK)
         wait_for_site(server, "first")
-        check_route_stays_during_a_pause(server, home)
+        if has_all_steps:
+            check_route_stays_during_a_pause(server, home)
         deploy(home, "second")
         wait_for_site(server, "second")
 
-        check_doctor_reports_a_router_with_two_services(server)
+        if has_all_steps:
+            check_doctor_reports_a_router_with_two_services(server)
         check_route_stays_while_the_link_is_down(lab, server, home)
         check_route_stays_during_a_relaunch(server)
 
-        for host in (home, server):
+        for host in (home, server) if has_all_steps else (server,):
             host.stop_engine()
             host.power_off()
             host.boot()
