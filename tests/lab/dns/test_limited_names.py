@@ -19,10 +19,13 @@ from tests.lab.helpers.remote_docker import has_no_helper
 from tests.lab.programs.dns_client import a, ask
 
 
-@pytest.mark.timeout(600)
-def test_commands_follow_the_names_of_a_limited_host(joined_pair: tuple[LabHost, LabHost]) -> None:
-    server, home = joined_pair
-    home.run("weave relaunch --only-networks shop", timeout=180)
+@pytest.fixture
+def limited_pair(two_hosts: tuple[LabHost, LabHost]) -> tuple[LabHost, LabHost]:
+    """A server whose container `hub` claims the names of the limited host's containers."""
+    server, home = two_hosts
+    server.run("weave launch --encrypt --proxy=false && weave network create shop", timeout=180)
+    token = server.run("weave invite -q")
+    home.run(f"weave launch --join {token} --only-networks shop && weave network wait shop", timeout=180)
     wait_for_connections(home, 1)
     home.run("docker network create private")
     start_server(home, "photos-db-1", "--net=private")
@@ -30,12 +33,32 @@ def test_commands_follow_the_names_of_a_limited_host(joined_pair: tuple[LabHost,
     start_server(server, "hub", "--net=name=shop,alias=photos-db-1,alias=api,alias=nas")
     server.run("weave dns-add hub -h photos-db-1.weave.local")
     wait_for_name(home, "photos-db-1.weave.local")
+    return server, home
 
+
+@pytest.mark.timeout(600)
+def test_commands_follow_the_names_of_a_limited_host(limited_pair: tuple[LabHost, LabHost]) -> None:
+    server, home = limited_pair
     _check_forward(home)
+    home.run("docker stop photos-db-1")
     _check_program_on_one_network(home)
     with _using_lan_server(home, server):
         _check_doctor(home)
     _check_lookup(home, address(server, "hub"))
+
+
+@pytest.mark.night
+def test_forward_has_no_substitute_for_a_local_container(limited_pair: tuple[LabHost, LabHost]) -> None:
+    _, home = limited_pair
+    with _forwarding(home, "api") as port:
+        assert greeting(home, port) == "api"
+        home.run("docker rm -f api")
+        until(lambda: "api.weave.local" not in home.run("weave status dns -o json"), 20, "the name is gone")
+        assert greeting(home, port) == ""
+        start_server(home, "api", "--net=shop")
+        until(lambda: greeting(home, port) == "api", 20, "the new container is reached")
+    home.run("docker stop photos-db-1")
+    assert_refused(home.sh("weave forward photos-db-1:7000 0"), "not running")
     home.run("weave relaunch --unset only-networks", timeout=180)
 
 
@@ -64,18 +87,9 @@ def _using_lan_server(host: LabHost, server: LabHost) -> Iterator[None]:
 def _check_forward(home: LabHost) -> None:
     with _forwarding(home, "photos-db-1") as port:
         assert greeting(home, port) == "photos-db-1"
-    with _forwarding(home, "api") as port:
-        assert greeting(home, port) == "api"
-        home.run("docker rm -f api")
-        until(lambda: "api.weave.local" not in home.run("weave status dns -o json"), 20, "the name is gone")
-        assert greeting(home, port) == ""
-        start_server(home, "api", "--net=shop")
-        until(lambda: greeting(home, port) == "api", 20, "the new container is reached")
     assert_refused(home.sh("weave forward hub:7000 0"), "hub.shop.weave.local")
     with _forwarding(home, "hub.shop.weave.local") as port:
         assert until(lambda: greeting(home, port), 30, "the server's container responds") == "hub"
-    home.run("docker stop photos-db-1")
-    assert_refused(home.sh("weave forward photos-db-1:7000 0"), "not running")
 
 
 def _check_program_on_one_network(home: LabHost) -> None:

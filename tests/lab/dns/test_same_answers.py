@@ -149,8 +149,9 @@ def askers(joined_pair: tuple[LabHost, LabHost]) -> Iterator[tuple[Asker, Asker]
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.parametrize("ends_limited", [False, pytest.param(True, marks=pytest.mark.night)])
 def test_answers_do_not_depend_on_the_host(
-    joined_pair: tuple[LabHost, LabHost], askers: tuple[Asker, Asker]
+    joined_pair: tuple[LabHost, LabHost], askers: tuple[Asker, Asker], ends_limited: bool
 ) -> None:
     one, two = joined_pair
     one.run("weave network create --ipv6 app && weave network create --internal --subnet 10.48.0.0/24 cloud")
@@ -169,18 +170,19 @@ def test_answers_do_not_depend_on_the_host(
             _check_stopped(asker, target)
         assert not _compare(*askers, target)
 
-    one.run(f"docker start {app.container}")
-    two.run(f"docker rm -f {' '.join(target.client for target in others)}")
-    two.run("weave relaunch --only-networks app", timeout=180)
-    _check_limited(*askers, _read_target(one, "app"))
-    two.run(
-        "docker run --rm --net=app $(weave dns-args) busybox ping -4 -c1 -w20 db.app"
-    )  # by its search domain
+    if ends_limited:
+        one.run(f"docker start {app.container}")
+        two.run(f"docker rm -f {' '.join(target.client for target in others)}")
+        two.run("weave relaunch --only-networks app", timeout=180)
+        _check_limited(*askers, _read_target(one, "app"))
+        # The name resolves by the search domain.
+        two.run("docker run --rm --net=app $(weave dns-args) busybox ping -4 -c1 -w20 db.app")
 
     page = _PAGE.read_text()
     assert all(f"| {row}" in page for row in (_MAIL, _AUTOMATIC, _LIMITED))
 
 
+@pytest.mark.night
 @pytest.mark.timeout(600)
 def test_container_on_a_host_with_an_earlier_release(spare_pair: tuple[LabHost, LabHost]) -> None:
     """Only the client's host needs the upgrade, and the other still resolves its containers."""
