@@ -113,7 +113,9 @@ def test_a_start_causes_the_same_requests_beside_3_and_30_containers(underlay, h
 
     async def compare():
         await daemons.start()
-        host.run("ip link set weave type bridge forward_delay 0")  # or each port has an event 15 s later
+        # Each port would have an event 15 s after it came up. Going down stops the uplinks' running timers.
+        for change in ("type bridge forward_delay 0", "down", "up"):
+            host.run(f"ip link set weave {change}")
         await daemons.settle()
         counts = []
         for numbers in (range(1, 4), range(4, 31)):
