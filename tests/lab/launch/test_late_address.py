@@ -11,7 +11,7 @@ from tests.lab.launch.containers import LIMIT_S, run
 
 pytestmark = pytest.mark.night
 
-_VPN = "192.0.2.7"
+_VPN = "100.64.0.7"
 _WAITING = f"the router is waiting for {_VPN}"
 
 
