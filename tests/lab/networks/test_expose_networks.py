@@ -207,7 +207,7 @@ def test_an_exposure_lasts_until_it_is_hidden(two_hosts):
     ):
         assert_refused(host1.sh(f"weave expose {arguments}"), message)
     host1.run(f"ip route del {subnet}")
-    assert read_state() == before
+    until(lambda: read_state() == before, 20, "only the route had a rule, which the router removes")
 
     address = host1.run(f"weave expose --network shop --allow-from {host2.ip}/32 -h gate.weave.local")
     exposure = read_exposure(host1, "shop")
