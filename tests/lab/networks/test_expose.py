@@ -70,7 +70,7 @@ def test_the_host_reaches_only_the_subnets_that_it_is_exposed_to(launched_pair: 
     assert not reaches(host2, "10.2.1.1")
     host1.run(f"weave expose 10.2.1.101/24 --allow-from {host2.ip}/32")
     wait_until_reachable(host2, "10.2.1.1")
-    assert f"open to {host2.ip}/32" in host1.run("weave status")
+    assert f"on weave, 10.2.1.101/24 open to {host2.ip}/32" in host1.run("weave status")
     assert_refused(host1.sh("weave expose 10.2.1.101/24 --allow-from ::/0"), "launched without --ipv6")
     assert "No longer admitted to network weave" in host1.run("weave expose 10.2.1.101/24 2>&1")
     assert not reaches(host2, "10.2.1.1")

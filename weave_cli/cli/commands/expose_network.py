@@ -21,7 +21,7 @@ from weave_cli.deploy.systemd.boot_guard import plan_boot_guard_removal
 from weave_cli.host.system.sysctls import list_disabled_forwarding
 from weave_cli.net.addresses import Cidr, parse_cidr
 from weave_cli.router_api import exposures
-from weave_cli.router_api.report.exposures import ExposureStatus, name_network
+from weave_cli.router_api.report.exposures import ExposureStatus, list_no_longer_admitted, name_network
 from weave_cli.router_api.sync import RouterClient
 
 
@@ -55,7 +55,7 @@ def explain_admission(
 ) -> None:
     """Say which machines are no longer admitted to a network, and what keeps the others from reaching it."""
     sources = exposure["AllowFrom"]
-    if before and (dropped := [source for source in before["AllowFrom"] if source not in sources]):
+    if before and (dropped := list_no_longer_admitted(before, exposure)):
         reporter.notice(
             f"No longer admitted to network {name_network(exposure)}: {' '.join(dropped)}."
             " To undo this, add --allow-from."

@@ -74,9 +74,9 @@ class ExposureManager:
         """The host's own addresses, each IPv4 address before its IPv6 counterpart."""
         return tuple(exposure.cidr for exposure in self._with_ipv6(self._exposures.values()))
 
-    def list_sources(self) -> list[Cidr]:
-        """The subnets that any of the addresses admits."""
-        return list(dict.fromkeys(cidr for entry in self._exposures.values() for cidr in entry.allow_from))
+    def map_sources(self) -> dict[Cidr, tuple[Cidr, ...]]:
+        """The subnets that each of `cidrs` admits."""
+        return {exposure.cidr: exposure.allow_from for exposure in self._with_ipv6(self._exposures.values())}
 
     async def recall(self) -> None:
         """Restore the stored addresses. Call it before the host's network is set up.

@@ -157,11 +157,7 @@ class ExposeSubsystem(Subsystem):
             report["Exposures"] = exposures
 
     def report(self) -> list[ExposureStatus]:
-        cidrs = self._automatic.cidrs()
-        automatic = self._describe(
-            BRIDGE, cidrs, self._automatic.list_sources(), wants_dns=self._automatic.wants_dns
-        )
-        rows = [automatic] if cidrs else []
+        rows = [self._describe_automatic()] if self._automatic.cidrs() else []
         for name, exposure in sorted(self._stored.items()):
             link = self._links.get(name)
             row = self._describe(
@@ -178,6 +174,16 @@ class ExposeSubsystem(Subsystem):
     async def respond(self, names: Sequence[str]) -> Mapping[str, Any]:
         """Respond to a peer's inquiry: on which of these networks is this host exposed?"""
         return {EXPOSED: sorted(self._stored.keys() & names)}
+
+    def _describe_automatic(self) -> ExposureStatus:
+        by_address = self._automatic.map_sources()
+        sources = list(dict.fromkeys(source for admitted in by_address.values() for source in admitted))
+        row = self._describe(BRIDGE, tuple(by_address), sources, wants_dns=self._automatic.wants_dns)
+        if len(set(map(frozenset, by_address.values()))) > 1:
+            row["AllowFromByAddress"] = {
+                str(cidr): list(map(str, admitted)) for cidr, admitted in by_address.items()
+            }
+        return row
 
     def _describe(
         self, device: str, cidrs: tuple[Cidr, ...], sources: Sequence[Cidr], *, wants_dns: bool

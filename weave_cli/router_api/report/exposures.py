@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final, TypedDict
+from typing import Final, NotRequired, TypedDict
 
 DNSMASQ_FILE: Final = "/etc/dnsmasq.d/weave.conf"
 #: By default, dnsmasq takes port 53 on all addresses, including those of weaveDNS.
@@ -18,6 +18,9 @@ class ExposureStatus(TypedDict):
     Addresses: list[str]
     """In CIDR notation; empty while the host has none."""
     AllowFrom: list[str]
+    """The subnets that any of the addresses admits."""
+    AllowFromByAddress: NotRequired[dict[str, list[str]]]
+    """Only if the addresses have different lists."""
     Domain: str
     """weaveDNS's domain, without the trailing dot; empty if the host does not resolve names here."""
     DNSServer: str
@@ -34,11 +37,28 @@ def describe_exposure(exposure: ExposureStatus) -> str:
     parts = [f"{' '.join(exposure['Addresses']) or 'no address'} on {name_network(exposure)}"]
     if exposure["DNSServer"]:
         parts.append("with DNS")
-    if exposure["AllowFrom"]:
+    if by_address := exposure.get("AllowFromByAddress"):
+        parts += (f"{cidr} open to {' '.join(sources)}" for cidr, sources in by_address.items() if sources)
+    elif exposure["AllowFrom"]:
         parts.append(f"open to {' '.join(exposure['AllowFrom'])}")
     if exposure["Error"]:
         parts.append(f"failed: {exposure['Error']}")
     return ", ".join(parts)
+
+
+def list_no_longer_admitted(before: ExposureStatus, after: ExposureStatus) -> list[str]:
+    """The subnets that one of the addresses has ceased to admit."""
+    lost = (
+        source
+        for cidr in before["Addresses"] or after["Addresses"]  # it may have been waiting for an address
+        for source in _list_admitted(before, cidr)
+        if source not in _list_admitted(after, cidr)
+    )
+    return list(dict.fromkeys(lost))
+
+
+def _list_admitted(exposure: ExposureStatus, cidr: str) -> list[str]:
+    return exposure.get("AllowFromByAddress", {}).get(cidr, exposure["AllowFrom"])
 
 
 def zone_of(exposure: ExposureStatus) -> str:

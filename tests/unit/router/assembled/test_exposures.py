@@ -10,6 +10,7 @@ from weave_cli.base.errors import HostError
 from weave_cli.base.names import IP_RANGE_OPTION, IPV6_OPTION, MTU_OPTION
 from weave_cli.net.addresses import parse_any_cidr, parse_cidr
 from weave_cli.router.expose import dns_listeners
+from weave_cli.router_api.report.exposures import describe_exposure, list_no_longer_admitted
 
 _SHOP = find_devices("shop")
 
@@ -283,6 +284,24 @@ async def test_automatic_network_is_exposed_with_dns_also_after_a_power_failure(
     assert await host.call("GET", "/exposure") == [status]
     await host.call("DELETE", "/expose/10.32.0.9/12")
     await assert_no_listener(host, "10.32.0.9")
+
+
+async def test_status_tells_apart_the_lists_of_addresses_on_the_automatic_network(mesh):
+    (host,) = await mesh.launch(1)
+
+    async def expose(cidr, *sources):
+        await host.call("POST", f"/expose/{cidr}", allow_from=sources)
+        (status,) = await host.call("GET", "/exposure")
+        return status
+
+    lan, both = "192.168.1.0/24", "10.2.1.9/24 10.2.2.9/24 on weave"
+    await expose("10.2.1.9/24", lan)
+    one_open = await expose("10.2.2.9/24")
+    assert describe_exposure(one_open) == f"{both}, 10.2.1.9/24 open to {lan}"
+    both_open = await expose("10.2.2.9/24", lan)
+    assert describe_exposure(both_open) == f"{both}, open to {lan}"
+    assert list_no_longer_admitted(one_open, both_open) == []
+    assert list_no_longer_admitted(both_open, one_open) == [lan]
 
 
 async def test_listener_starts_when_its_port_becomes_free(mesh, monkeypatch):

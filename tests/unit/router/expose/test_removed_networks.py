@@ -17,9 +17,7 @@ async def test_an_exposure_ends_with_its_network_but_not_for_lack_of_an_address(
     exposure = StoredExposure(cidr=parse_cidr("10.32.1.2/24"), allow_from=(), wants_dns=False, hostnames=())
     context = Mock()
     context.store.find_text.return_value = encode_stored({"shop": exposure, "blog": exposure})
-    datapath = Mock(
-        core=AsyncMock(filters=Mock()), exposures=Mock(wants_dns=False, cidrs=tuple, list_sources=tuple)
-    )
+    datapath = Mock(core=AsyncMock(filters=Mock()), exposures=Mock(wants_dns=False, cidrs=tuple))
     networks = Mock(channel=Mock(networks={"shop": REMOVED, "blog": OURS}))
     subsystem = ExposeSubsystem(context, datapath, networks, allocator=None, dns=None)
     await subsystem.start()
