@@ -160,10 +160,9 @@ class Host:
         _add_namespace(self.container)
         # A recreated container keeps its MAC address, because nothing here would announce a new one.
         mac = f"02:00:00:00:00:0{self.number}"
-        run(
-            f"ip -n {self.name} link add {port} type veth peer name eth0 address {mac} netns {self.container}"
-        )
-        run(f"ip -n {self.name} link set {port} master weave up")
+        peer = f"peer name eth0 address {mac} netns {self.container}"
+        # In one step, like the plugin: the router warns about a port without a bridge.
+        run(f"ip -n {self.name} link add {port} master weave up type veth {peer}")
         run(f"ip -n {self.container} address add 10.32.0.{self.number}/12 dev eth0")
         mtu = run(f"ip netns exec {self.name} cat /sys/class/net/weave/mtu").strip()
         run(f"ip -n {self.container} link set eth0 mtu {mtu} up")
