@@ -104,6 +104,12 @@ class Cidr:
     def is_network(self) -> bool:
         return self.address == self.network.start
 
+    def covers(self, other: Cidr) -> bool:
+        """Whether the other's whole subnet is in this one."""
+        return (
+            self.BITS == other.BITS and self.prefix_len <= other.prefix_len and other.address in self.network
+        )
+
     def __str__(self) -> str:
         return f"{format_address(self.address)}/{self.prefix_len}"
 
@@ -315,6 +321,10 @@ def _parse_address_spec(argument: str) -> AddressSpec:
     if argument.startswith("net:"):
         return FromSubnet(parse_subnet(argument.removeprefix("net:")))
     return Fixed(parse_cidr(argument.removeprefix("ip:")))
+
+
+def select_family(cidrs: Iterable[Cidr], *, like: Cidr) -> list[Cidr]:
+    return [cidr for cidr in cidrs if cidr.BITS == like.BITS]
 
 
 def is_in_subnets(address: str, subnets: Iterable[Cidr]) -> bool:

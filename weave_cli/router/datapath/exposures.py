@@ -18,7 +18,7 @@ from weave_cli.host.devices.bridge import read_exposed, remove_exposed
 from weave_cli.host.firewall.facts import Exposure
 from weave_cli.host.firewall.own_rules import list_closed_exposures
 from weave_cli.host.system.identity import read_boot_id
-from weave_cli.net.addresses import Cidr, Cidr6, parse_any_cidr, parse_cidr
+from weave_cli.net.addresses import Cidr, Cidr6, parse_any_cidr, parse_cidr, select_family
 from weave_cli.net.ipv6 import Ipv6Subnets, derive_address6
 
 if TYPE_CHECKING:
@@ -74,9 +74,13 @@ class ExposureManager:
         """The host's own addresses, each IPv4 address before its IPv6 counterpart."""
         return tuple(exposure.cidr for exposure in self._with_ipv6(self._exposures.values()))
 
-    def map_sources(self) -> dict[Cidr, tuple[Cidr, ...]]:
-        """The subnets that each of `cidrs` admits."""
-        return {exposure.cidr: exposure.allow_from for exposure in self._with_ipv6(self._exposures.values())}
+    def list_sources(self, cidr: Cidr | None = None) -> list[Cidr]:
+        """The subnets that any address admits, or only those that reach the subnet of this one."""
+        exposures = self._with_ipv6(self._exposures.values())
+        # The firewall admits machines to the whole subnet of an address.
+        matching = (exposure for exposure in exposures if cidr is None or exposure.cidr.covers(cidr))
+        sources = dict.fromkeys(source for exposure in matching for source in exposure.allow_from)
+        return list(sources) if cidr is None else select_family(sources, like=cidr)
 
     async def recall(self) -> None:
         """Restore the stored addresses. Call it before the host's network is set up.

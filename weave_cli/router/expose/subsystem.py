@@ -23,7 +23,7 @@ from weave_cli.host.devices.exposure_link import ExposureLink, ensure_exposure_l
 from weave_cli.host.firewall.facts import IsolatedExposure
 from weave_cli.host.netlink.links import find_link, remove_link
 from weave_cli.host.netlink.route_conflicts import check_connected_subnets, check_routes
-from weave_cli.net.addresses import Address, Cidr, Cidr6, format_address
+from weave_cli.net.addresses import Address, Cidr, Cidr6, format_address, select_family
 from weave_cli.net.ip_ranges import find_ip_range
 from weave_cli.net.ipv6 import derive_address6, parse_subnet6
 from weave_cli.net.network_definition import Definition
@@ -176,10 +176,10 @@ class ExposeSubsystem(Subsystem):
         return {EXPOSED: sorted(self._stored.keys() & names)}
 
     def _describe_automatic(self) -> ExposureStatus:
-        by_address = self._automatic.map_sources()
-        sources = list(dict.fromkeys(source for admitted in by_address.values() for source in admitted))
-        row = self._describe(BRIDGE, tuple(by_address), sources, wants_dns=self._automatic.wants_dns)
-        if len(set(map(frozenset, by_address.values()))) > 1:
+        cidrs, sources = self._automatic.cidrs(), self._automatic.list_sources()
+        row = self._describe(BRIDGE, cidrs, sources, wants_dns=self._automatic.wants_dns)
+        by_address = {cidr: self._automatic.list_sources(cidr) for cidr in cidrs}
+        if any(set(by_address[cidr]) != set(select_family(sources, like=cidr)) for cidr in cidrs):
             row["AllowFromByAddress"] = {
                 str(cidr): list(map(str, admitted)) for cidr, admitted in by_address.items()
             }

@@ -44,7 +44,6 @@ from weave_cli.router.networks.options import prepare_options
 from weave_cli.router.networks.placement import (
     Placement,
     SubnetSurvey,
-    contains,
     find_free_parts,
     overlaps_any,
     place_at_offset,
@@ -297,7 +296,7 @@ class NetworkDirectory:
 
     def _place(self, subnet: Cidr, whole: Cidr) -> Placement:
         """Place a subnet that the user chose. Raises UsageError if it is not available."""
-        is_inside = contains(whole, subnet)
+        is_inside = whole.covers(subnet)
         if not is_inside and subnet.network.overlaps(whole.network):
             raise UsageError(f"subnet {subnet} is not inside the range {whole} for address allocation")
         for other in self._active():
@@ -357,7 +356,7 @@ class NetworkDirectory:
         if whole.prefix_len >= _CHOSEN_PREFIX_LEN:
             raise UsageError(f"the range {whole} is too small to choose a subnet", hint="Specify --subnet.")
         available = self._list_available()
-        if self._default is not None and not contains(self._default, whole):
+        if self._default is not None and not self._default.covers(whole):
             taken = [self._default, *self._reserved()]
             inside = next(find_free_parts(whole, _CHOSEN_PREFIX_LEN, name, taken, available), None)
             if inside is not None:

@@ -15,7 +15,7 @@ from weave_cli.net.addresses import Cidr, Range
 from weave_cli.net.network_definition import read_subnet
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.former_blocks import FormerBlocks
-from weave_cli.router.networks.placement import SubnetOffsets, contains
+from weave_cli.router.networks.placement import SubnetOffsets
 
 
 class Hazard(NamedTuple):
@@ -107,4 +107,4 @@ class AddressHazards:
         Its containers must start while a host is away, so duplicates are only reported when it returns.
         """
         active = (network for network in self._channel.networks.values() if not network.is_removed)
-        return any(contains(subnet, read_subnet(network.subnet)) for network in active)
+        return any(subnet.covers(read_subnet(network.subnet)) for network in active)

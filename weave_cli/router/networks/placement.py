@@ -128,10 +128,6 @@ def overlaps_any(cidr: Cidr, others: Collection[Cidr]) -> bool:
     return any(cidr.network.overlaps(other.network) for other in others)
 
 
-def contains(outer: Cidr, inner: Cidr) -> bool:
-    return outer.network.start <= inner.network.start and inner.network.end <= outer.network.end
-
-
 class SubnetOffsets:
     """Maps each subnet outside the range to its offset: container address minus allocated address."""
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final, NotRequired, TypedDict
 
+from weave_cli.net.addresses import Cidr, parse_any_cidr, select_family
+
 DNSMASQ_FILE: Final = "/etc/dnsmasq.d/weave.conf"
 #: By default, dnsmasq takes port 53 on all addresses, including those of weaveDNS.
 DNSMASQ_BINDING: Final = ("bind-interfaces", "listen-address=127.0.0.1")
@@ -20,7 +22,7 @@ class ExposureStatus(TypedDict):
     AllowFrom: list[str]
     """The subnets that any of the addresses admits."""
     AllowFromByAddress: NotRequired[dict[str, list[str]]]
-    """Only if the addresses have different lists."""
+    """Only if an address does not admit all subnets of its family."""
     Domain: str
     """weaveDNS's domain, without the trailing dot; empty if the host does not resolve names here."""
     DNSServer: str
@@ -47,18 +49,19 @@ def describe_exposure(exposure: ExposureStatus) -> str:
 
 
 def list_no_longer_admitted(before: ExposureStatus, after: ExposureStatus) -> list[str]:
-    """The subnets that one of the addresses has ceased to admit."""
+    """The subnets that one of the addresses has ceased to admit, in whole or in part."""
     lost = (
-        source
+        str(source)
         for cidr in before["Addresses"] or after["Addresses"]  # it may have been waiting for an address
         for source in _list_admitted(before, cidr)
-        if source not in _list_admitted(after, cidr)
+        if not any(kept.covers(source) for kept in _list_admitted(after, cidr))
     )
     return list(dict.fromkeys(lost))
 
 
-def _list_admitted(exposure: ExposureStatus, cidr: str) -> list[str]:
-    return exposure.get("AllowFromByAddress", {}).get(cidr, exposure["AllowFrom"])
+def _list_admitted(exposure: ExposureStatus, cidr: str) -> list[Cidr]:
+    sources = exposure.get("AllowFromByAddress", {}).get(cidr, exposure["AllowFrom"])
+    return select_family(map(parse_any_cidr, sources), like=parse_any_cidr(cidr))
 
 
 def zone_of(exposure: ExposureStatus) -> str:

@@ -302,6 +302,24 @@ async def test_status_tells_apart_the_lists_of_addresses_on_the_automatic_networ
     assert describe_exposure(both_open) == f"{both}, open to {lan}"
     assert list_no_longer_admitted(one_open, both_open) == []
     assert list_no_longer_admitted(both_open, one_open) == [lan]
+    wider = await expose("10.2.2.9/24", "192.168.0.0/16")
+    assert list_no_longer_admitted(both_open, wider) == []
+    assert list_no_longer_admitted(wider, both_open) == ["192.168.0.0/16"]
+
+
+async def test_an_address_is_open_to_the_sources_of_its_subnet_and_family(mesh):
+    (host,) = await mesh.launch(1, "--ipv6")
+    await host.call("POST", "/expose/10.32.0.9/12", allow_from="192.168.1.0/24")
+    await host.call("POST", "/expose/10.32.0.10/12")
+    (before,) = await host.call("GET", "/exposure")
+    assert len(before["Addresses"]) == 4
+    assert describe_exposure(before).endswith("on weave, open to 192.168.1.0/24")
+    await host.call("POST", "/expose/10.2.2.9/24")
+    (after,) = await host.call("GET", "/exposure")
+    assert describe_exposure(after).endswith(
+        "on weave, 10.32.0.9/12 open to 192.168.1.0/24, 10.32.0.10/12 open to 192.168.1.0/24"
+    )
+    assert list_no_longer_admitted(before, after) == []
 
 
 async def test_listener_starts_when_its_port_becomes_free(mesh, monkeypatch):
