@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from tests.advice import decided
+from tests.lab.doctor.diagnosis import find_fix
 from tests.lab.harness.hosts import LabHost
 from tests.lab.helpers.checks import assert_refused, ping, until, wait_for_ping
 from tests.lab.helpers.operations import names, report
@@ -54,6 +56,14 @@ def test_the_host_reaches_only_the_subnets_that_it_is_exposed_to(launched_pair: 
     assert not reaches(host1, "10.2.2.1")
     for name in ("gate", "door"):
         wait_for_name(host2, name, "10.2.1.101")
+
+    # Like a VPN that takes all routes, but for one subnet, so that the hosts stay connected.
+    host1.run(f"ip route add 10.2.0.0/16 via {host2.ip} table 52 && ip rule add pref 5270 lookup 52")
+    assert not reaches(host1, "10.2.1.1")
+    host1.run(decided(find_fix(host1, "routing table 52 sends traffic for 10.2.1.0/24")))
+    wait_until_reachable(host1, "10.2.1.1")
+    assert "routing table" not in host1.run("weave expose 10.2.1.101/24 2>&1")
+    host1.run("ip rule del to 10.2.1.0/24 && ip rule del pref 5270 && ip route flush table 52")
 
     given = host1.run("weave expose net:default net:10.33.0.0/24").split()
     assert host1.run("weave expose") == given[0], "expose is idempotent"

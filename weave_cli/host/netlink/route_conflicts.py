@@ -62,14 +62,25 @@ class RouteConflictError(HostError):
 
 
 def check_routes(own: Cidr, device: str) -> None:
-    """Raise RouteConflictError if another route takes traffic from the subnet of the host's address.
-
-    Routing rules decide whether other tables apply, so the kernel is asked, once the device is up.
-    """
-    inner = [route for route in list_overlaps(own, device) if route.destination.prefix_len >= own.prefix_len]
+    """Raise RouteConflictError if another route takes traffic from the subnet of the host's address."""
+    inner = _list_inner_routes(own, device)
     for route in inner:
         if route.table == MAIN_TABLE:
             raise _overlap_error(own, route)
+    _check_lookups(own, device, inner)
+
+
+def check_routing_rules(own: Cidr, device: str) -> None:
+    """Like `check_routes`, but ignore the routes of the main table."""
+    _check_lookups(own, device, _list_inner_routes(own, device))
+
+
+def _list_inner_routes(own: Cidr, device: str) -> list[Route]:
+    return [route for route in list_overlaps(own, device) if route.destination.prefix_len >= own.prefix_len]
+
+
+def _check_lookups(own: Cidr, device: str, inner: Iterable[Route]) -> None:
+    """Routing rules decide whether other tables apply, so the kernel is asked, once the device is up."""
     if (link := find_link(device)) is None or not link.is_up:
         return
     for target in (own.subnet, *(route.destination for route in inner)):

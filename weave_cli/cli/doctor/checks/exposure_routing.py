@@ -11,30 +11,34 @@ from weave_cli.base.fixes import advise, decide
 from weave_cli.base.host_port import host_of
 from weave_cli.cli.doctor.findings import Finding, failure, note, warning
 from weave_cli.cli.doctor.peer_facts import PeerFacts
-from weave_cli.host.netlink.route_conflicts import RouteConflictError, check_routes, list_wider_routes
+from weave_cli.host.netlink.route_conflicts import (
+    RouteConflictError,
+    check_routes,
+    check_routing_rules,
+    list_wider_routes,
+)
 from weave_cli.net.addresses import is_in_subnets, normalize_ip, parse_any_cidr
 from weave_cli.router_api.report.exposures import ExposureStatus, name_network
 from weave_cli.router_api.report.mesh import Router
 
 
 def check_exposed_routes(exposure: ExposureStatus) -> Iterator[Finding]:
-    """Check an isolated network. The category `ranges` covers the automatic one."""
-    if not exposure["Network"]:
-        return
+    """For the automatic network, the category `ranges` covers the routes of the main table."""
+    check = check_routes if exposure["Network"] else check_routing_rules
     for cidr in map(parse_any_cidr, exposure["Addresses"]):
         try:
-            check_routes(cidr, exposure["Device"])
+            check(cidr, exposure["Device"])
         except RouteConflictError as error:
             yield failure(
                 "expose.routes",
                 error.message,
-                why=f"traffic for network {exposure['Network']} goes the wrong way",
+                why=f"traffic for network {name_network(exposure)} goes the wrong way",
                 fix=decide("This rule overrides your own for that subnet, until the next boot", error.command)
                 if error.command
                 else advise(error.hint or ""),
             )
             continue
-        for route in list_wider_routes(cidr, exposure["Device"]):
+        for route in list_wider_routes(cidr, exposure["Device"]) if exposure["Network"] else ():
             yield note(
                 "expose.routes",
                 f"network {exposure['Network']} takes {cidr.subnet} out of this host's route {route}",
