@@ -80,6 +80,11 @@ def expose(
             _update_boot_guard(settings, progress)
             if after := _find_automatic(settings):
                 explain_admission(settings, before, after, progress)
+                if sources and not after["AllowFrom"]:
+                    progress.notice(
+                        "WARNING: the router is of an earlier release, and has ignored --allow-from."
+                        " Run 'weave relaunch', and then repeat this command."
+                    )
     if fqdn is not None:
         warn_if_not_added(fqdn)
     emit_addresses(cidrs)
