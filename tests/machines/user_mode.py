@@ -24,7 +24,7 @@ def make_machine(row: Row, lab: Lab) -> Machine:
 
 
 class UserModeMachine(Machine):
-    """Debian's user-mode kernels have no nftables for IP: rules are made with iptables-legacy."""
+    """Debian's user-mode kernels have no WireGuard and no nftables for IP: rules use iptables-legacy."""
 
     def reboot(self) -> None:
         """Reboot cleanly, keeping the disk. Raises MachineBroken."""
