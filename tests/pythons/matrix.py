@@ -39,7 +39,7 @@ def oldest_releases() -> list[str]:
     project = tomllib.loads((REPOSITORY / "pyproject.toml").read_text())["project"]
     constraints = []
     for requirement in project["dependencies"]:
-        bound = re.fullmatch(r"([\w-]+)>=([\w.]+)(,<[\w.]+)?", requirement)
+        bound = re.fullmatch(r"([\w.-]+)>=([\w.]+)(,<[\w.]+)?", requirement)
         if bound is None:
             raise ValueError(f"pyproject.toml: {requirement!r} has no lower bound, or more than one")
         constraints.append(f"{bound[1]}=={bound[2]}")

@@ -6,6 +6,8 @@ import re
 from importlib import metadata
 from pathlib import Path
 
+from tests.pythons.matrix import oldest_releases
+
 _ROOT = Path(__file__).parents[2]
 _LIMIT = re.compile(r'^ +"([\w-]+)[^"]*,<[^"]+",(?: # (\S+))?', re.MULTILINE)
 _PRIVATE_IMPORT = re.compile(
@@ -35,3 +37,8 @@ def test_each_upper_limit_names_a_file_that_uses_the_dependency() -> None:
     for name, file in _read_limits().items():
         path = _ROOT / "weave_cli" / file
         assert path.is_file() and name.removeprefix("py") in path.read_text(), name
+
+
+def test_each_dependency_has_a_lower_limit_that_the_release_tests_can_install() -> None:
+    required = [line for line in metadata.requires("weave-cli") if "extra ==" not in line]
+    assert len(oldest_releases()) == len(required)
