@@ -1,3 +1,3 @@
 """Weave: one network for the containers of many Docker hosts."""
 
-__version__ = "0.11.0"
+__version__ = "0.12.0"

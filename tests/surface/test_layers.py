@@ -40,7 +40,7 @@ ROUTER_LAYERS = (
     ("peers",),
     ("networks",),
     ("ipam",),
-    ("discovery", "echo", "expose", "members"),
+    ("discovery", "echo", "expose", "members", "placements"),
     ("reporting",),
     ("http",),
     ("weave_cli.router",),

@@ -20,6 +20,7 @@ from weave_cli.base.names import (
     ISOLATED_OPTION,
     MESH_DRIVER,
     MESH_NETWORK,
+    PROJECT_LABEL,
     SHARED_KEY_OPTION,
     host_link,
 )
@@ -48,7 +49,6 @@ from weave_cli.router_api.container_records import (
 from weave_cli.router_api.discovery import (
     MAX_DETAILS_BYTES,
     ONEOFF_LABEL,
-    PROJECT_LABEL,
     ContainerDetails,
     format_details,
     is_port,

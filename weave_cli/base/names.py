@@ -75,6 +75,14 @@ OPTIONS_LABEL: Final = "works.weave.options"
 RUN_LABEL: Final = "works.weave.run"
 #: On Docker networks that are shared by all hosts; the value is the network's name.
 SHARED_LABEL: Final = "works.weave.network"
+#: `api.shop._nearest.weave.local` is like `api.shop.weave.local`, but prefers the replicas on the same host.
+NEAREST_LABEL: Final = "_nearest"
+#: Compose sets this on the containers and networks of a project.
+PROJECT_LABEL: Final = "com.docker.compose.project"
+#: On the containers of a placed Compose project. Its value names the project and the host.
+PLACEMENT_LABEL: Final = "works.weave.placement"
+#: On a network or volume that guards a placed Compose project. Its value is the project's name.
+GUARD_LABEL: Final = "works.weave.guard"
 #: On the containers of `weave connectivity test`; the value identifies the run.
 TEST_LABEL: Final = "works.weave.test"
 #: On our containers, or Watchtower would try to pull their image, which is in no registry. It is not on the

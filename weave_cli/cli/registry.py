@@ -114,6 +114,7 @@ HIDDEN: Final[Mapping[str, CommandEntry]] = {
     "docker-bridge-ip": CommandEntry("commands.dns"),
     "proxy-env": CommandEntry("launch.proxy_commands"),
     "proxy-config": CommandEntry("launch.proxy_commands"),
+    "store-placement": CommandEntry("place.command"),
     "launch-dns": CommandEntry("commands.hidden"),
     "stop-dns": CommandEntry("commands.hidden"),
 }

@@ -17,12 +17,12 @@ from docker.errors import NotFound
 from weave_cli.base.names import PLUGIN_DRIVERS, SWARM_DRIVER
 from weave_cli.engine import lookup
 from weave_cli.engine.connection.client import Docker, docker_errors, ignoring_error
-from weave_cli.engine.container_values import read_endpoints, read_row_name
+from weave_cli.engine.container_values import read_endpoints, read_networks, read_row_name
 from weave_cli.engine.docker_network import DockerNetwork, decode_network, encode_network
 from weave_cli.engine.lookup import list_container_rows, list_network_rows
 
 if TYPE_CHECKING:
-    from weave_cli.engine.api_types import NetworkDetails
+    from weave_cli.engine.api_types import ContainerRow, NetworkDetails
 
 #: Docker has no error code for this case, only this text.
 _NOT_CONNECTED: Final = "is not connected"
@@ -149,3 +149,13 @@ def disconnect(client: Docker, network: WeaveNetwork, attached: ConnectedContain
     with docker_errors(f"disconnect {attached.name} from network {network.name}"), suppress(NotFound):
         with ignoring_error(text=_NOT_CONNECTED):
             client.api.disconnect_container_from_network(key, network.id, force=True)
+
+
+def leave_networks(client: Docker, row: ContainerRow, names: Collection[str]) -> None:
+    """Disconnect a container for good, whether or not it runs."""
+    with docker_errors(f"disconnect container {read_row_name(row)}"), suppress(NotFound):
+        for name in names:
+            with ignoring_error(text=_NOT_CONNECTED):
+                client.api.disconnect_container_from_network(row["Id"], name, force=True)
+        if read_networks(row).keys() <= set(names):  # Docker would give it its first network at each start
+            client.api.connect_container_to_network(row["Id"], "none")

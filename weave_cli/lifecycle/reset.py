@@ -38,6 +38,7 @@ from weave_cli.engine import lookup, networks
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.connection.docker_retry import DockerRetry
 from weave_cli.engine.container_values import OurContainer, RunningContainer, read_row_name
+from weave_cli.engine.placement_guards import list_guards, remove_guards
 from weave_cli.host.devices.guest import find_guest_ports, read_guest
 from weave_cli.host.system.discovery_directory import list_discovery_directory, remove_discovery_directory
 from weave_cli.lifecycle.handover import (
@@ -109,6 +110,8 @@ def plan_reset(
             yield Step(try_removal, remove_managed_plugin, retry).showing(list_managed_plugin_removal(client))
         yield Step(try_removal, restore_gateway_bridge, retry).showing(list_gateway_removal(client))
         yield Step(remove_sockets).showing(removals("socket", session.host.list_sockets))
+    if not keep_config:
+        yield Step(try_removal, _remove_guards, retry).showing(_list_guard_removals(client))
     if force and is_running and not keep_config:
         yield leave  # only now, because other hosts may at once allocate the addresses that containers had
     yield Step(handover.wait_for_gossip)
@@ -318,6 +321,15 @@ def _remove_networks(session: Session) -> None:
             for attached in network.attached:
                 networks.disconnect(session.client, network, attached)
             networks.remove_network(session.client, network.id, name=network.name)
+
+
+def _remove_guards(session: Session) -> None:
+    remove_guards(session.client)
+
+
+def _list_guard_removals(client: Docker) -> Iterator[PlannedAction]:
+    for row in list_guards(client):
+        yield removal("network", row["Name"])
 
 
 def _list_network_removals(client: Docker) -> Iterator[PlannedAction]:

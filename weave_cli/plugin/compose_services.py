@@ -6,13 +6,14 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping
 
 from weave_cli.attach.records import list_name_scopes, read_project
+from weave_cli.base.names import PROJECT_LABEL
 from weave_cli.engine.api_types import ContainerRow
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.lookup import list_container_rows, list_network_rows
 from weave_cli.engine.network_references import read_by_name
 from weave_cli.router_api.compose_services import ComposeService
 from weave_cli.router_api.container_records import MAX_TEXT_LENGTH
-from weave_cli.router_api.discovery import ONEOFF_LABEL, PROJECT_LABEL, SERVICE_LABEL
+from weave_cli.router_api.discovery import ONEOFF_LABEL, SERVICE_LABEL
 
 
 def list_services(docker: Docker) -> frozenset[ComposeService]:

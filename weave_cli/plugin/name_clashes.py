@@ -14,11 +14,10 @@ from collections.abc import Collection, Set
 from typing import Final
 
 from weave_cli.base.errors import StoreError
-from weave_cli.base.names import SHARED_LABEL
+from weave_cli.base.names import PROJECT_LABEL, SHARED_LABEL
 from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.journal_formats import complete_network_names
-from weave_cli.router_api.discovery import PROJECT_LABEL
 
 log = logging.getLogger(__name__)
 

@@ -39,6 +39,7 @@ from weave_cli.plugin.ipam.remote_conflicts import RemoteConflicts
 from weave_cli.plugin.joins import Joins
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.orphans import Cleaner
+from weave_cli.plugin.placements import PlacementKeeper
 from weave_cli.plugin.protocol import CreateEndpointRequest, Reply
 from weave_cli.plugin.server import DEADLINE_S, CallHandler, always
 from weave_cli.plugin.shared_networks import SharedNetworks
@@ -205,6 +206,7 @@ class Admission:
     cleaner: Cleaner
     shared_networks: SharedNetworks
     remote_conflicts: RemoteConflicts
+    placements: PlacementKeeper
     only_networks: Sequence[str]
 
     async def admit(self, driver: str, request: CreateEndpointRequest) -> Role:
@@ -214,7 +216,10 @@ class Admission:
             # Created on another host. Use the defaults unless Docker provides the options quickly.
             self.journal.save_network(request.network_id, default_config(driver, request.network_id))
             await self.cleaner.refresh_options()
-        self.check_listed(self.journal.find_network(request.network_id))
+        config = self.journal.find_network(request.network_id)
+        self.check_listed(config)
+        container_name = self.ipam.requesters.pop(request.address or 0, "")
+        await self.placements.admit(config.isolated_network if config else "", container_name)
         return await self._choose_role(request)
 
     def check_listed(self, config: NetworkConfig | None) -> None:

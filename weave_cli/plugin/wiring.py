@@ -54,6 +54,7 @@ from weave_cli.plugin.lan_members import LanMembers
 from weave_cli.plugin.listener import DriverSocket
 from weave_cli.plugin.network_driver import Admission, NetworkDriver, UnusedDevices
 from weave_cli.plugin.orphans import Cleaner
+from weave_cli.plugin.placements import PlacementKeeper
 from weave_cli.plugin.problem_file import ProblemFile
 from weave_cli.plugin.protocol import has_body
 from weave_cli.plugin.registrar import PluginRegistrar
@@ -139,8 +140,10 @@ class Plugin:
         self._cleaner = Cleaner(
             docker, router, journal, addresses.table, links, drivers=drivers, interval_s=RECONCILE_INTERVAL_S
         )
+        placements = self._placements = PlacementKeeper(docker, router, options.only_networks)
+        conflicts = RemoteConflicts(router)
         self._admission = Admission(
-            journal, self._ipam, self._cleaner, self._shared, RemoteConflicts(router), options.only_networks
+            journal, self._ipam, self._cleaner, self._shared, conflicts, placements, options.only_networks
         )
         hosts_files = HostsFiles(options.containers_directory)
         self._joins = Joins(journal, self._lan_members, hosts_files, options.wants_multicast_route)
@@ -247,6 +250,8 @@ class Plugin:
         }
         if not options.managed:
             root = self._root
+            tasks["placements"] = self._placements.watch
+            tasks["placed projects"] = self._placements.run
             tasks["problem report"] = self._problems.run
             tasks["registration"] = partial(
                 keep_daemon_registered, options.http_address, "plugin", _describe(options)
@@ -268,6 +273,7 @@ class Plugin:
         self._cleaner.wake()
         self._addresses.resync()
         self._shared.check_again()
+        self._placements.check_again()
         self._restarter.wake()
 
     def _on_subscribed(self) -> None:
@@ -282,6 +288,7 @@ class Plugin:
         self._registrar.on_event(event)
         self._addresses.on_event(event)
         self._shared.on_event(event)
+        self._placements.on_event(event)
         self._stopping.on_event(event)
         self._lan_members.on_event(event)
         self._gateway.on_event(event)

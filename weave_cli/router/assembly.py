@@ -41,6 +41,7 @@ from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.networks.subsystem import NetworksSubsystem
 from weave_cli.router.peers.name_history import replace_name
 from weave_cli.router.peers.subsystem import PeersSubsystem
+from weave_cli.router.placements.subsystem import PlacementSubsystem
 from weave_cli.router.pump import Pump
 from weave_cli.router.reporting import make_report
 from weave_cli.router.store.database import Store
@@ -99,6 +100,7 @@ class Router:
             self.members = MembersSubsystem(context, passwords, peers, datapath, ipam)
         self.discovery = DiscoverySubsystem(context, peers.monitor, DiscoveryServer)
         self.expose = ExposeSubsystem(context, datapath, networks, self.addresses, self._dns)
+        self.placements = PlacementSubsystem(context, self._list_owners, self._has_containers)
         self._responder = Responder(context, datapath, self.networks, self.addresses, self.names)
         self._api = ApiSubsystem(options, self)
 
@@ -155,6 +157,7 @@ class Router:
             self._datapath,
             self._shared_networks,
             self._datapath.mac_withdrawal,
+            self.placements,
             self.members,
             self._peers,  # after the allocator, which takes the nicknames of forgotten peers from it
         )
@@ -205,6 +208,7 @@ class Router:
         self._shared_networks.start()
         self._ipam.on_dialling()
         await self._peers.start(stopping)
+        self.placements.start()
         with contextlib.suppress(OSError):
             RESTART_MARKER.touch()
         self.is_ready = True
@@ -213,6 +217,7 @@ class Router:
     async def stop(self) -> None:
         """Stop all subsystems, also after a failed start. Containers stay connected to each other."""
         self._shared_networks.stop()
+        self.placements.close()
         await self.expose.stop()
         await self.discovery.stop()
         if self._dns:
@@ -303,6 +308,7 @@ class Router:
         self._peers.settle()
         if self._dns and self._allocator:
             self._dns.services.drop_removed_hosts(self._allocator.ring.owners)
+        self.placements.settle()
         try:
             self._context.store.commit()
         except StoreError:
@@ -323,6 +329,15 @@ class Router:
         peers = self._ipam.select_informed(self._context.node.local_peer.linked)
         withheld = {name for subsystem in self._subsystems for name in subsystem.stored_channels}
         self._peers.runner.send_some(peers, withheld=withheld)
+
+    # What the placements need from subsystems that may be off
+
+    def _list_owners(self) -> Collection[PeerName]:
+        return self._allocator.ring.owners() if self._allocator else ()
+
+    def _has_containers(self, project: str, service: str) -> bool:
+        listed = self._dns.records.table.services.by_host.get(self._context.name, ()) if self._dns else ()
+        return any((each.project, each.name) == (project, service) and each.networks for each in listed)
 
     # PeerListener and MtuUsers
 

@@ -10,9 +10,9 @@ from typing import Any, Final, TypedDict
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.json_values import Json, JsonError
+from weave_cli.base.names import PROJECT_LABEL
 
 DEFAULT_PREFIXES: Final = ("traefik.", "caddy", "prometheus")
-PROJECT_LABEL: Final = "com.docker.compose.project"
 SERVICE_LABEL: Final = "com.docker.compose.service"
 ONEOFF_LABEL: Final = "com.docker.compose.oneoff"
 #: Always shared. As prefixes, they would also match the paths in com.docker.compose.project.working_dir.

@@ -23,6 +23,7 @@ from tests.unit.formats.format import (
 )
 from weave_cli.attach.addresses.table import ContainerAddress
 from weave_cli.base.host_files import on_host
+from weave_cli.base.names import PROJECT_LABEL
 from weave_cli.cli.dns_default import files as dns_default
 from weave_cli.deploy.config.host_config import HostConfig, config_path, read_config, write_config
 from weave_cli.net.addresses import parse_cidr
@@ -42,7 +43,6 @@ from weave_cli.router.peers.configured_peers import read_invited, save_invited
 from weave_cli.router.store.database import Store
 from weave_cli.router_api.compose_services import ComposeService
 from weave_cli.router_api.container_records import format_record, parse_record
-from weave_cli.router_api.discovery import PROJECT_LABEL
 
 _CIDR = parse_cidr("10.32.0.5/12")
 

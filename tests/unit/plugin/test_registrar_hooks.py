@@ -6,8 +6,9 @@ from tests.fakes.until import until
 from tests.unit.plugin.registrar_host import running_registrar
 from tests.unit.plugin.started_containers import start
 from weave_cli.attach.records import make_details
+from weave_cli.base.names import PROJECT_LABEL
 from weave_cli.engine.container_values import require_running
-from weave_cli.router_api.discovery import ONEOFF_LABEL, PROJECT_LABEL, SERVICE_LABEL, format_details
+from weave_cli.router_api.discovery import ONEOFF_LABEL, SERVICE_LABEL, format_details
 
 _LABELS = {PROJECT_LABEL: "shop", SERVICE_LABEL: "api", "traefik.enable": "true"}
 _BORROWS_VOLUMES = {"AutoRemove": True, "VolumesFrom": ["ab" * 32]}

@@ -49,8 +49,9 @@ EXAMPLES: Final[Mapping[str, tuple[tuple[str, str], ...]]] = {
     "start": (("weave start 10.2.1.1/24 db", "with this address"),),
     "restart": (("weave restart db", "keep the addresses of container db"),),
     "place": (
-        ("weave place web cache && docker compose up -d", "run these two services here, and no others"),
-        ("weave place --dry-run db", "show the changes to the files"),
+        ("weave place --apply && docker compose up -d", "run the services that x-weave-hosts puts here"),
+        ("weave place web cache", "without x-weave-hosts: these two services, and no others"),
+        ("weave place --apply --dry-run", "show the changes to the files"),
         ("weave place", "show where the services run"),
     ),
     "network": (

@@ -1,215 +1,247 @@
-"""Places a project on this host, or prints its placement."""
+"""Places a project on this host."""
 
 from __future__ import annotations
 
-import difflib
-from collections.abc import Collection, Iterator, Mapping, Sequence, Set
+import os
+import re
+from collections.abc import Iterator, Mapping, Sequence, Set
 
-from weave_cli.base.error_codes import Code, NoticeCode
+from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import UsageError
 from weave_cli.base.escaping import escape_line
-from weave_cli.base.interrupts import INCOMPLETE, Interrupted
-from weave_cli.base.names import MESH_NETWORK
-from weave_cli.base.settings import Settings, read_settings
-from weave_cli.cli.framework.location import Needs, runs_remotely
+from weave_cli.base.interrupts import INCOMPLETE, Interrupted, undone_by
+from weave_cli.base.names import GUARD_LABEL
 from weave_cli.cli.framework.output_options import get_output
-from weave_cli.cli.output.console import format_list
-from weave_cli.cli.place.compose import Config, is_on, read_config
-from weave_cli.cli.place.data_risks import MOVE_HINT, DataRisks, list_other_hosts
-from weave_cli.cli.place.networks import Network, check_networks, list_networks, provide
-from weave_cli.cli.place.override import Placement, list_unguarded
-from weave_cli.cli.place.project import RECORD, Project, ProjectError, ProjectFile
-from weave_cli.cli.place.resolvers import Zone, plan_names, read_resolver
-from weave_cli.deploy.router_call import call_router
-from weave_cli.deploy.status import read_report
-from weave_cli.engine.connection.client import open_docker
+from weave_cli.cli.place import sections
+from weave_cli.cli.place.change import Change
+from weave_cli.cli.place.compose import Compose, ProjectError, write_temporary
+from weave_cli.cli.place.data_risks import MOVE_HINT, DataRisks
+from weave_cli.cli.place.declaration import check_selection, read_declaration
+from weave_cli.cli.place.files import Edits, writing
+from weave_cli.cli.place.identity import check_identity, check_neighbours, check_network_names
+from weave_cli.cli.place.layout import AFTER, BEFORE
+from weave_cli.cli.place.networks import Network, check_networks, provide, read_shared, select_shared
+from weave_cli.cli.place.override import Override
+from weave_cli.cli.place.project import Project, take_outline
+from weave_cli.cli.place.resolvers import plan_names
+from weave_cli.cli.place.results import emit_result
+from weave_cli.cli.place.store import store_placement
+from weave_cli.cli.place.survey import Survey
+from weave_cli.engine.connection.client import read_engine_facts
+from weave_cli.engine.container_values import read_labels
 from weave_cli.engine.lookup import list_network_rows
+from weave_cli.engine.placement_guards import ensure_guard_volume, ensure_guards, remove_guards
 from weave_cli.net.network_definition import Definition
-from weave_cli.router_api.report.reports import Report
-from weave_cli.router_api.responses import NoDnsError
+from weave_cli.router_api.placements import Placement, Source
 
 
-def show() -> None:
-    settings, project, report = _open()
-    networks = list(list_networks(project, _read_shared(settings)))
-    if project.known is None:
-        get_output().notice("'weave place' has not placed this project here. Name this host's services.")
-    else:
-        for change in _list_changes(project, networks):
-            get_output().notice(f"WARNING: {change}. Place the project again.")
-    here = [name for name, service in project.services.items() if is_on(service)]
-    _emit(project, here, networks, report)
-
-
-def place(here: Set[str], *, force: bool, guard: bool | None, dry_run: bool) -> None:
-    settings, project, report = _open()
-    _check_services(project, here)
-    docker, shared = open_docker(settings), _read_shared(settings)
-    networks = list(list_networks(project, shared))
-    check_networks(networks, shared, list_network_rows(docker), report.get("OnlyNetworks", ()))
-    risks = DataRisks(project, networks, docker, report).list_risks(here)
+def place(compose: Compose, named: Set[str] | None, *, force: bool, dry_run: bool) -> None:
+    """named: this host's services; None to take them from the declaration or the last placement."""
+    survey = Survey(compose)
+    project = survey.project
+    declaration = read_declaration(project.config, survey.others.nicknames)
+    change = survey.change._replace(declaration=declaration)
+    declared = declaration.list_services(survey.local.peer) if declaration else None
+    here = (
+        named
+        if named is not None
+        else declared
+        if declared is not None
+        else change.repeat_last(survey.former)
+    )
+    check_selection(project.config, here, declared)
+    networks = list(select_shared(project.config, survey.networks, here))
+    _check_networks(survey, networks, survey.shared)
+    risks = list(dict.fromkeys(_list_risks(survey, change, networks, here)))
     if risks and not force:
         message = "".join(f"\n  {escape_line(risk)}" for risk in risks)
-        raise UsageError(f"this placement could cost data:{message}", hint=MOVE_HINT, code=Code.DATA_AT_RISK)
-    host = read_resolver(report, settings)
-
-    def plan(shared: Mapping[str, Definition]) -> Placement:
-        zones = dict(_list_zones(project, networks, shared))
-        away = project.services.keys() - here
-        lists = {
-            name: plan_names(name, project.services, away if name in here else (), zones, host)
-            for name in project.services
-        }
-        return Placement(project, here, networks, lists, _wants_guard(project) if guard is None else guard)
-
-    placement = plan(shared)
-    if placement.has_guard and not project.base["networks"]:
-        raise ProjectError(
-            f"{project.file.name} has no network that could carry the guard",
-            hint="Give --no-guard, and never start the project with 'docker compose -f'.",
-        )
-    texts = placement.render()
-    placement.verify(_read_result(project, placement.render(is_trial=True)))
-    output = get_output()
-    for warning in (*risks, *_list_cut_off(placement, shared)):
-        output.notice(f"WARNING: {escape_line(warning)}.")
+        hint = MOVE_HINT + "".join(f"\nWith --force, {text}." for text in _list_takeovers(change, here))
+        raise UsageError(f"this placement could cost data:{message}", hint=hint, code=Code.DATA_AT_RISK)
+    placement = _build_placement(survey, change, networks, here, force=force)
+    override = _plan_override(survey, placement, networks, survey.shared)
+    edits = _list_edits(survey, override)
+    _try_out(survey, override)
+    takeovers = _list_takeovers(change, here) if force else ()
+    for warning in (*risks, *takeovers, *_list_warnings(survey, networks, here)):
+        get_output().notice(f"WARNING: {escape_line(warning)}.")
     if not dry_run:
-        for file in texts:
-            file.check_writable()
-        try:
-            for network in networks:
-                provide(network, settings, exists=network.name in shared)
-            if any(network.config.get("internal") and network.name not in shared for network in networks):
-                placement = plan(_read_shared(settings))  # its name server's address was not known yet
-                texts = placement.render()
-        except Interrupted as interruption:
-            interruption.outcome = INCOMPLETE  # a network may exist, but no file is written yet
-            raise
-        project.write(texts, lambda: placement.verify(read_config()))
-    for name in (network.name for network in networks if network.name not in shared):
-        output.show(f"{'Would create' if dry_run else 'Created'} network {name}.")
-    for file, text in texts.items():
-        output.show(_format_diff(file, text) if dry_run else f"Wrote {file.name}.")
-    _emit(project, here, networks, report, texts)
-    if dry_run:
-        output.notice("Nothing was done: this was a dry run.", NoticeCode.DRY_RUN)
+        edits = _apply(survey, override, edits)
+    created = [network.name for network in networks if network.name not in survey.shared]
+    emit_result(survey, here, networks, edits, created=created, dry_run=dry_run)
 
 
-def _open() -> tuple[Settings, Project, Report]:
-    settings = read_settings()
-    if runs_remotely(Needs.ROUTER, settings):
-        raise UsageError(
-            f"'weave place' cannot use the remote Docker at {settings.docker_url}",
-            hint="Each host has its own override. Log in there, and run the command in the project.",
-        )
-    project, report = Project(), read_report(settings)
-    if "DNS" not in report:
-        raise NoDnsError
-    return settings, project, report
+def _check_networks(survey: Survey, networks: Sequence[Network], shared: Mapping[str, Definition]) -> None:
+    rows = list_network_rows(survey.docker)
+    others = [row for row in rows if read_labels(row).get(GUARD_LABEL) != survey.project.name]
+    check_networks(networks, shared, others, survey.report.get("OnlyNetworks", ()))
 
 
-def _read_result(project: Project, texts: Mapping[ProjectFile, str]) -> Config:
-    try:
-        return read_config(*(texts.get(file, file.text) for file in (project.file, project.override)))
-    except UsageError as error:
-        raise ProjectError(
-            f"no file was changed, because with the placement, {error.message}",
-            hint=f"If the guard in {project.file.name} is the cause, give --no-guard.",
-        ) from error
+def _list_risks(survey: Survey, change: Change, networks: Sequence[Network], here: Set[str]) -> Iterator[str]:
+    project = survey.project
+    if survey.last:
+        known = set(survey.last.networks)
+    else:
+        known = {
+            each.name for each in networks if project.former and not survey.is_copy
+        } & survey.shared.keys()
+    new = [network for network in networks if network.name not in known]
+    yield from check_identity(project, survey.local, survey.rows)
+    yield from check_neighbours(project, new, survey.rows, survey.report)
+    yield from check_network_names(
+        project, networks, [each for each in new if not each.is_selected], survey.report
+    )
+    yield from DataRisks(change, survey.data, survey.containers).list_risks(here)
 
 
-def _read_shared(settings: Settings) -> dict[str, Definition]:
-    return {entry.name: entry.definition for entry in call_router(lambda api: api.list_networks(), settings)}
-
-
-def _wants_guard(project: Project) -> bool:
-    return bool(project.override.document.read(RECORD, "guard") != "false")
-
-
-def _list_added(project: Project) -> list[str]:
-    return [] if project.known is None else sorted(project.services.keys() - project.known)
-
-
-def _list_changes(project: Project, networks: Sequence[Network]) -> Iterator[str]:
-    """Describe what an update has done to a placed project."""
-    if added := _list_added(project):
-        yield f"these new services start on every host: {', '.join(added)}"
-    if project.leftovers:
-        yield f"Compose rejects the override's entries for former services: {', '.join(project.leftovers)}"
-    if local := [network.key for network in networks if network.is_new]:
-        yield f"these networks do not span hosts: {', '.join(local)}"
-    if _wants_guard(project) and list_unguarded(project, networks):
-        yield f"{project.file.name} has lost its guard"
-
-
-def _check_services(project: Project, here: Set[str]) -> None:
-    if unknown := sorted(here - project.services.keys()):
-        raise UsageError(
-            f"project {project.name} has no service {escape_line(unknown[0])}",
-            hint=f"Its services are: {', '.join(project.services)}",
-        )
+def _list_takeovers(change: Change, here: Set[str]) -> Iterator[str]:
     for name in sorted(here):
-        service = project.services[name]
-        modes = (service.get(key, "") for key in ("network_mode", "ipc", "pid"))
-        partners = [mode.removeprefix("service:") for mode in modes if mode.startswith("service:")]
-        partners += [source.partition(":")[0] for source in service.get("volumes_from", ())]
-        if missing := [other for other in partners if other in project.services and other not in here]:
-            raise ProjectError(
-                f"service {name} uses a namespace or the volumes of {missing[0]}",
-                hint="Place both on one host.",
-            )
+        if hosts := change.others.name([victim.peer for victim in change.list_victims(name)]):
+            yield f"this host takes {name} over, and the copy on {', '.join(hosts)} gets cut off"
 
 
-def _list_zones(
-    project: Project, networks: Sequence[Network], shared: Mapping[str, Definition]
-) -> Iterator[tuple[str, Zone]]:
-    own = {network.key: network.name for network in networks}
-    for key, config in project.config["networks"].items():
-        name = own.get(key, config["name"])
-        if definition := shared.get(name):
-            yield key, Zone(name, key in own, definition.subnet.partition("/")[0], definition.is_internal)
-        elif key in own or name == MESH_NETWORK:
-            yield key, Zone(name, key in own, f"(subnet of {name})", bool(config.get("internal")))
-
-
-def _list_cut_off(placement: Placement, shared: Mapping[str, Definition]) -> Iterator[str]:
+def _list_warnings(survey: Survey, networks: Sequence[Network], here: Set[str]) -> Iterator[str]:
     """`depends_on` may only order the start, so a service without a way to its dependency can be intended."""
-    project = placement.project
-    zones = dict(_list_zones(project, placement.networks, shared))
-    for name in sorted(placement.here):
+    project = survey.project
+    for name in project.layout.list_ignored():
+        yield f"Compose ignores {name}, because it reads only one override"
+    zones = survey.map_zones(networks, survey.shared)
+    for name in sorted(here):
         joined = zones.keys() & project.services[name].get("networks", ())
-        for other in project.services[name].get("depends_on", {}).keys() & project.services.keys() - {
-            *placement.here
-        }:
+        for other in sorted(
+            project.services[name].get("depends_on", {}).keys() & project.services.keys() - here
+        ):
             if joined.isdisjoint(project.services[other].get("networks", ())):
                 yield f"{name} depends on {other}, but shares no weave network with it"
 
 
-def _format_diff(file: ProjectFile, text: str) -> str:
-    return "\n".join(
-        difflib.unified_diff(file.text.splitlines(), text.splitlines(), file.name, file.name, lineterm="")
+def _name_marker(survey: Survey) -> str:
+    """Return the name of this host's marker, without the project's. Hosts may share a nickname."""
+    nickname = re.sub(r"[^\w.-]", "", survey.report["Router"]["NickName"], flags=re.ASCII)
+    return f"-placed-on-{nickname:.63}-{survey.local.peer.replace(':', '')}"
+
+
+def _build_placement(
+    survey: Survey, change: Change, networks: Sequence[Network], here: Set[str], *, force: bool
+) -> Placement:
+    project = survey.project
+    zones = survey.map_zones(networks, survey.shared)
+    replaced = {network.key for network in networks}
+    used = {each["name"] for key, each in project.config["networks"].items() if key not in replaced}
+    used |= {network.name for network in networks}
+    former = (each for config in (project.base, project.config) for each in config["networks"].values())
+    guards = {each["name"] for each in former if not each.get("external")} - used
+    source = Source(
+        directory=project.directory,
+        files=tuple(map(os.path.abspath, project.files)),
+        env_files=tuple(map(os.path.abspath, project.compose.env_files)),
+        outline=take_outline(project.config),
+        guards=(project.name + _name_marker(survey), *sorted(guards)),
+    )
+
+    def is_on_weave(name: str) -> bool:
+        owner = project.services[name].get("network_mode", "").removeprefix("service:")
+        return not zones.keys().isdisjoint(
+            project.services.get(owner, project.services[name]).get("networks", ())
+        )
+
+    names = tuple(sorted({zone.network for zone in zones.values()}))
+    on_weave = set(filter(is_on_weave, project.services))
+    return change.build(Placement(project.name, names, source=source), here, on_weave, force=force)
+
+
+def _plan_override(
+    survey: Survey, placement: Placement, networks: Sequence[Network], shared: Mapping[str, Definition]
+) -> Override:
+    project = survey.project
+    zones = survey.map_zones(networks, shared)
+    away = project.services.keys() - placement.here.keys()
+    return Override(
+        config=project.config,
+        base=project.base,
+        placement=placement,
+        peer=survey.local.peer,
+        marker=_name_marker(survey),
+        is_in_swarm=read_engine_facts(survey.docker).is_in_swarm,
+        networks=networks,
+        local={each.key for each in survey.networks} - {each.key for each in networks},
+        lists={
+            name: plan_names(name, project.services, () if name in away else away, zones, survey.resolver)
+            for name in project.services
+        },
+        with_data={name for name, mounts in survey.data.mounts.items() if mounts},
     )
 
 
-def _emit(
-    project: Project,
-    here: Collection[str],
-    networks: Sequence[Network],
-    report: Report,
-    texts: Mapping[ProjectFile, str] = {},
-) -> None:
-    hosts = {name: list_other_hosts(report, project.name, name) for name in sorted(project.services)}
-    added = _list_added(project)
-    data = {
-        "project": project.name,
-        "services": [
-            {"name": name, "here": name in here, "otherHosts": others, "new": name in added}
-            for name, others in hosts.items()
-        ],
-        "networks": [network.name for network in networks],
-        "changes": [{"file": file.name, "diff": _format_diff(file, text)} for file, text in texts.items()],
-    }
-    rows = [
-        (name, "on" if name in here else "off", ",".join(others) or "-") for name, others in hosts.items()
-    ]
-    get_output().emit("Placement", data, text=format_list(("SERVICE", "HERE", "OTHER HOSTS"), rows))
+def _render(survey: Survey, override: Override, included: Sequence[str]) -> str:
+    project = survey.project
+    parts = sections.Sections(project.own_texts[project.layout.override], project.name, survey.local.peer)
+    head, nickname = override.render_head(included), survey.report["Router"]["NickName"]
+    return sections.join(parts, head=head, tail=override.render(), nickname=nickname)
+
+
+def _list_edits(survey: Survey, override: Override) -> Edits:
+    """Return the files that change, each after those that it needs."""
+    project = survey.project
+    layout = project.layout
+    sources = [os.path.relpath(file.name, layout.directory or ".") for file in layout.sources]
+    before, after = override.render_fallbacks()
+    texts = {layout.before: before, layout.after: after}
+    texts[layout.override] = _render(survey, override, [BEFORE, *sources, AFTER])
+    texts[layout.env] = layout.render_env()
+    ours = [file.name for file in texts if file is not layout.env or (texts[file] and not layout.own_env)]
+    texts |= {file: text for file, text in project.own_texts.items() if file not in texts}
+    texts |= project.git.exclude(ours, former=[file.name for file in layout.unused])
+    return {file: text for file, text in texts.items() if text != file.raw_text}
+
+
+def _try_out(survey: Survey, override: Override) -> None:
+    """Raise ProjectError unless Compose reads the placement as it is meant. Nothing has been changed yet."""
+    project = survey.project
+    texts = project.list_texts()
+    fallbacks = dict(zip((BEFORE, AFTER), override.render_fallbacks(), strict=True))
+    with write_temporary({**texts, **fallbacks}) as paths:
+        sources = [paths.get(name, os.path.abspath(name)) for name in project.files[:-1]]
+        text = _render(survey, override, [paths[BEFORE], *sources, paths[AFTER]])
+        texts[project.files[-1]] = text.replace("include: [{", "include: [{project_directory: ., ", 1)
+        try:
+            override.verify(project.compose.read(project.files, texts))
+        except ProjectError as error:
+            if error.hint:
+                raise
+            raise ProjectError(f"no file was changed, because with the placement, {error.message}") from error
+
+
+def _apply(survey: Survey, override: Override, edits: Edits) -> Edits:
+    """Return the edits that were made."""
+    project, docker, placement = survey.project, survey.docker, override.placement
+    for file in edits:
+        file.check_writable()
+    guards, former = placement.source.guards, survey.last.source.guards if survey.last else ()
+    if not set(former).isdisjoint(placement.networks):
+        store_placement(survey.settings, project.name, placement)  # or the plugin would restore the guard
+        remove_guards(docker, project.name, keep=guards)
+    try:
+        for network in override.networks:
+            provide(network, survey.settings, exists=network.name in survey.shared)
+    except Interrupted as interruption:
+        interruption.outcome = INCOMPLETE  # a network may exist, but no file is written yet
+        raise
+    if any(network.name not in survey.shared for network in override.networks):
+        # The address of an internal network's name server was not known yet.
+        override = _plan_override(survey, placement, override.networks, read_shared(survey.settings))
+        edits = _list_edits(survey, override)
+    with writing(edits, project.main), undone_by(lambda: remove_guards(docker, project.name, keep=former)):
+        if edits:
+            _verify_on_disk(project, override)
+        ensure_guards(docker, project.name, guards)
+        if override.is_in_swarm:
+            ensure_guard_volume(docker, project.name, guards[0])
+        if placement != survey.last:
+            store_placement(survey.settings, project.name, placement)
+    remove_guards(docker, project.name, keep=guards)
+    return edits
+
+
+def _verify_on_disk(project: Project, override: Override) -> None:
+    """Only this shows that Compose finds the files by itself."""
+    override.verify(project.compose.read())

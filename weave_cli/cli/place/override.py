@@ -1,167 +1,261 @@
-"""Writes a placement into the texts of a project's files, and checks what Compose makes of them. No I/O."""
+"""Renders a placement as Compose's settings, and checks what Compose makes of them. No I/O.
+
+Each service moves to new network keys. The project's own keys then name a network that does not exist, so
+`up` fails if an update adds a service. A service with data that runs elsewhere is on the host's marker
+(engine/placement_guards.py) instead: it cannot start there, and on any other host, `up` fails.
+"""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Mapping, Sequence
-from typing import Final, NamedTuple
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from typing import Any, Final, NamedTuple
 
-from weave_cli.cli.place.compose import Config, is_on
-from weave_cli.cli.place.networks import GUARD_PREFIX, PROJECT_VARIABLE, Network, derive_name, is_guarded
-from weave_cli.cli.place.project import GUARD_SUFFIX, RECORD, SERVICE_KEYS, Project, ProjectError, ProjectFile
-from weave_cli.cli.place.yaml_edits import Changes
+from weave_cli.base.names import PLACEMENT_LABEL
+from weave_cli.cli.place.compose import Config, ProjectError, count_replicas, list_services
+from weave_cli.cli.place.networks import Network, derive_name
+from weave_cli.cli.place.sections import OWN_KEY
+from weave_cli.cli.place.yaml_edits import Changes, Document
+from weave_cli.router_api.placements import Placement, make_owner_label
 
-#: A value that the placement replaces is kept under its key with this prefix. Compose ignores such keys.
-_SAVED: Final = "x-weave-"
-_NAME_FILE_TEXT: Final = (
-    "# The override includes this file, so a renamed copy of the project cannot start.\nservices: {}\n"
-)
+#: Compose's errors show this name of a network or an image.
+_MISSING: Final = "run-weave-place-again"
+_PREFIX: Final = "placed-"
+_MARKER_KEY: Final = "placed-elsewhere"
+#: A service without containers that needs the marker if no other does.
+_STAND_IN: Final = "weave-place"
+#: With this in a name, a renamed or copied project finds no network, and so cannot join the original.
+_PROJECT_VARIABLE: Final = "${COMPOSE_PROJECT_NAME}"
+_RESOURCES: Final = ("jobs", "networks", "volumes", "secrets", "configs", "models")
+#: By key of a service: its new value, or None to remove it. These replace the project's values.
+_Settings = dict[str, Any]
+_MERGED: Final = ("labels", "deploy", "build", "triggers", "scale")
 
 
-class Placement(NamedTuple):
-    project: Project
-    here: Collection[str]
+class Override(NamedTuple):
+    config: Config
+    base: Config
+    """The project without the user's settings in the override."""
+    placement: Placement
+    peer: str
+    marker: str
+    """The name of the host's marker, without the project's."""
+    is_in_swarm: bool
     networks: Sequence[Network]
+    local: Collection[str]
+    """The keys of the networks that stay as they are."""
     lists: Mapping[str, Mapping[str, list[str]]]
     """By service, the settings for its names."""
-    has_guard: bool
+    with_data: Collection[str]
 
-    def render(self, *, is_trial: bool = False) -> dict[ProjectFile, str]:
-        """Return the texts that change, each after those that it needs. A trial needs no further file."""
-        project = self.project
-        checks_name = not is_trial and self._survives_renaming()
-        unguarded = list_unguarded(project, self.networks) if self.has_guard else []
-        record = {
-            "project": json.dumps(project.name),
-            "services": json.dumps(sorted(project.services)),
-            "guard": None if self.has_guard else "false",
+    def render(self) -> str:
+        jobs = self.config["jobs"]
+        entries = {name: self._plan(name) for name in list_services(self.config)}
+        if not any(self._uses_marker(name) and not each.get("profiles") for name, each in self._list_own()):
+            entries[_STAND_IN] = self._plan_stand_in()
+        sections: Changes = {
+            "services": {name: _format_entry(each) for name, each in entries.items() if name not in jobs},
+            "jobs": {
+                name: _format_entry(entries[name]) if self._is_here(name) else "!reset null" for name in jobs
+            },
+            "networks": dict(self._list_networks()),
+            "volumes": {_MARKER_KEY: _external(self._marker_name)} if self.is_in_swarm else {},
         }
-        services = {**project.leftovers, **{name: self._edit_service(name) for name in project.services}}
-        networks = {network.key: self._edit_network(network) for network in self.networks}
-        for key, config in project.base["networks"].items():
-            if key not in networks and (key in unguarded or config["name"].endswith(GUARD_SUFFIX)):
-                networks[key] = self._select(key, self._read_external_name(key))
-        include = project.edit_include(checks_name=checks_name)
-        edits: dict[ProjectFile, Changes] = {
-            project.override: {"services": services, "networks": networks, **include, RECORD: record}
-        }
-        if unguarded:
-            edits[project.file] = {"networks": {key: self._guard(key) for key in unguarded}}
-        texts = {project.name_file: _NAME_FILE_TEXT} if checks_name else {}
-        texts |= {file: file.document.edit(changes) for file, changes in edits.items()}
-        return {file: text for file, text in texts.items() if text != file.text}
+        return Document("").edit(sections)
 
-    def _survives_renaming(self) -> bool:
-        """Whether a service needs no network that is named after the project."""
-        named = {each.key for each in self.networks if each.name == derive_name(self.project.name, each.key)}
-        return any(
-            named.isdisjoint(service.get("networks", ()))
-            for service in self.project.services.values()
-            if not service.get("network_mode", "").startswith("service:")
+    def render_fallbacks(self) -> tuple[str, str]:
+        """Return the two files between which the override includes the project's own, to read its images.
+
+        If an update drops a service, its entry in the override has no image, so Compose rejects all commands.
+        But an image in the override would win over the project's. So the first file gives each service an
+        image, the project's files replace that, and the second file removes everything else again.
+        """
+        with_image = {name: service for name, service in self._list_own() if "image" in service}
+        before = {name: {"image": f"{_MISSING}.invalid/dropped"} for name in with_image}
+        after: dict[str, Any] = dict.fromkeys(
+            {**self.base["services"], **self.config["services"]}, "!reset null"
+        )
+        for name, service in with_image.items():
+            keys = {*service, *self.base["services"].get(name, ()), "env_file", "label_file"} - {"image"}
+            after[name] = dict.fromkeys(
+                sorted(key for key in keys if not key.startswith("x-")), "!reset null"
+            )
+        comment = "# 'weave place' wrote this file, which the override includes.\n"
+        return (
+            comment + Document("").edit({"services": before or "{}"}),
+            comment + Document("").edit({"services": after, **dict.fromkeys(_RESOURCES, "!reset null")}),
         )
 
-    def _edit_service(self, name: str) -> Changes:
-        service = self.project.services[name]
-        changes: dict[str, str | Changes | None] = {
-            # Without the tag, Compose would append the list to the project's.
-            key: "!override " * (key in service) + json.dumps(values)
-            for key, values in self.lists[name].items()
-            if values != service.get(key)
+    def render_head(self, files: Sequence[str]) -> str:
+        """Compose 2 reads a project's name only from the first document of a file."""
+        name = self.config["name"]
+        lines = [f"name: {_dump(name)}\n"] if name != self.base["name"] else []
+        return "".join((*lines, f"include: [{{path: {_dump(list(files))}}}]\n"))
+
+    @property
+    def _marker_name(self) -> str:
+        return _PROJECT_VARIABLE + self.marker
+
+    def _list_own(self) -> Iterator[tuple[str, Config]]:
+        yield from self.config["services"].items()
+
+    def _is_here(self, name: str) -> bool:
+        return name in self.placement.here
+
+    def _uses_marker(self, name: str) -> bool:
+        return name in self.with_data and not self._is_here(name)
+
+    def _plan(self, name: str) -> _Settings:
+        service, is_job = list_services(self.config)[name], name in self.config["jobs"]
+        settings = {} if is_job else self._plan_replicas(name, service)
+        if self._uses_marker(name):
+            settings |= self._plan_marker() | ({"network_mode": None} if "network_mode" in service else {})
+        else:
+            if joined := service.get("networks"):
+                settings["networks"] = {self._rename(key): values for key, values in joined.items()}
+            settings |= {
+                key: values for key, values in self.lists[name].items() if values != service.get(key)
+            }
+            settings["labels"] = self._plan_labels(name)
+        # These change nothing, but keep the entry valid if an update drops the service.
+        if is_job:
+            settings["triggers"] = {"schedule": []}
+        elif "image" not in service and "build" in service:
+            settings["build"] = {}
+        return settings | self._plan_dependencies(name, service)
+
+    def _plan_replicas(self, name: str, service: Config) -> _Settings:
+        """An override that was written by hand has 0 for the services of other hosts."""
+        original = count_replicas(self.base["services"].get(name, {}))
+        count = (count_replicas(service) or original) if self._is_here(name) else 0
+        if count == count_replicas(service) and self._is_here(name):
+            return {}
+        return {"deploy": {"replicas": count}} | ({"scale": count} if "scale" in service else {})
+
+    def _plan_marker(self) -> _Settings:
+        """Without its volumes, Compose creates no empty ones that could be mistaken for the data."""
+        volume = {"type": "volume", "source": _MARKER_KEY, "target": f"/{_MARKER_KEY}"}
+        return {"networks": {_MARKER_KEY: None}, "volumes": [volume] if self.is_in_swarm else None}
+
+    def _plan_labels(self, name: str) -> dict[str, str]:
+        labels = {PLACEMENT_LABEL: make_owner_label(self.placement.project, self.peer)}
+        if (placed := self.placement.here.get(name)) and placed.restored:
+            labels[f"{PLACEMENT_LABEL}.restored"] = (
+                placed.restored
+            )  # makes `up` replace the cut-off container
+        return labels
+
+    def _plan_dependencies(self, name: str, service: Config) -> _Settings:
+        """`docker compose -p NAME start` fails on a dependency that has no container on this host."""
+        services = self.config["services"]
+        candidates = list_services(self.config) if self._is_here(name) else self.config["jobs"]
+        away = {
+            each for each in candidates if not (self._is_here(each) or "provider" in services.get(each, ()))
         }
-        if is_on(service) != (name in self.here):
-            changes["deploy"] = self._switch(name, "replicas", "deploy")
-            if "scale" in service:  # Compose rejects two different numbers
-                changes |= self._switch(name, "scale")
-        return changes
+        dependencies, links = service.get("depends_on", {}), service.get("links", [])
+        kept: _Settings = {
+            "depends_on": {other: values for other, values in dependencies.items() if other not in away},
+            "links": [link for link in links if link.partition(":")[0] not in away],
+        }
+        return {key: value or None for key, value in kept.items() if len(value) < len(service.get(key, ()))}
 
-    def _switch(self, name: str, key: str, *section: str) -> Changes:
-        """Set a service's number of containers to 0, or back to what it was."""
-        parents = ("services", name, *section)
-        read = self.project.override.document.read
-        if name in self.here:
-            return {key: _format_number(read(*parents, _SAVED + key)), _SAVED + key: None}
-        return {key: "0", _SAVED + key: _format_number(read(*parents, key))}
+    def _plan_stand_in(self) -> _Settings:
+        """It has the image of another service, because `up --pull always` pulls even this one."""
+        candidates = (
+            service for _, service in self._list_own() if "image" in service and "build" not in service
+        )
+        source: _Settings = {
+            "build": {"dockerfile_inline": "FROM scratch\nLABEL works.weave.placement=stand-in"}
+        }
+        if model := min(candidates, key=lambda service: "profiles" in service, default=None):
+            source = {key: model[key] for key in ("image", "platform") if key in model} | {
+                "pull_policy": "never"
+            }
+        marker = {key: value for key, value in self._plan_marker().items() if value}
+        return {**source, "deploy": {"replicas": 0}, **marker}
 
-    def _edit_network(self, network: Network) -> Changes:
-        if network.name != derive_name(self.project.name, network.key):
-            return self._select(network.key, network.name)
-        name = json.dumps(derive_name(PROJECT_VARIABLE, network.key))
-        return _make_external(self.project.override, network.key, name, saves=network.is_new)
+    def _rename(self, key: str) -> str:
+        return key if key in self.local else _PREFIX + key
 
-    def _select(self, key: str, name: str) -> Changes:
-        has_name = self.project.override.document.read("networks", key, "name")
-        return {} if has_name else {"external": "true", "name": json.dumps(name)}
-
-    def _read_external_name(self, key: str) -> str:
-        """Return the name as the project's file has it, which may be with variables."""
-        written = self.project.file.document.read("networks", key, "name")
-        return str(written or self.project.base["networks"][key]["name"]).removesuffix(GUARD_SUFFIX)
-
-    def _guard(self, key: str) -> Changes:
-        if all(key != network.key for network in self.networks):
-            return {"external": "true", "name": json.dumps(self._read_external_name(key) + GUARD_SUFFIX)}
-        name = f"{GUARD_PREFIX}{self.project.override.name}"
-        return _make_external(self.project.file, key, name, saves=True)
+    def _list_networks(self) -> Iterator[tuple[str, str]]:
+        own = {network.key: network.name for network in self.networks}
+        for key in sorted({"default", *self.config["networks"]}.difference(self.local)):
+            yield key, f"!override {_external(_MISSING)}"
+        for key, network in self.config["networks"].items():
+            if own.get(key) == derive_name(self.placement.project, key):
+                yield self._rename(key), _external(derive_name(_PROJECT_VARIABLE, key))
+            elif key not in self.local:
+                yield self._rename(key), _external(own.get(key, network["name"]))
+        yield _MARKER_KEY, _external(self._marker_name)
 
     def verify(self, result: Config) -> None:
         """Raise ProjectError unless this is the placed project, and nothing else has changed."""
-        before, after = self._strip(self.project.config), self._strip(result)
-        wrong = [key for key in {*before, *after} if before.get(key) != after.get(key)]
-        for name, service in self.project.services.items():
-            placed = result["services"].get(name, {})
-            wanted = {**service, **self.lists[name]}
-            if is_on(placed) != (name in self.here):
-                wrong.append(f"the replicas of {name}")
-            wrong += [
-                f"{key} of {name}" for key in SERVICE_KEYS - {"scale"} if placed.get(key) != wanted.get(key)
-            ]
-        for network in self.networks:
-            placed = result["networks"].get(network.key, {})
-            if not placed.get("external") or placed["name"] != network.name:
-                wrong.append(f"network {network.key}")
-        if wrong:
+        if wrong := next(self._list_differences(result), None):
             raise ProjectError(
-                f"no file was changed: Compose would get wrong settings for {min(wrong)}",
-                hint="The cause may be a YAML anchor or 'extends' that shares them, 0 replicas in"
-                " the project's own file, or a Compose version before 2.24.4.",
+                f"no file was changed, because Compose would get wrong settings for {wrong}",
+                hint="'weave place' needs Compose 2.24.4 or later. If you have that, simplify that setting.",
             )
 
-    def _strip(self, config: Config) -> Config:
-        """Return the parts of a project without the settings that a placement changes."""
-        parts = _omit(config, {"services", "networks"})
-        for name, service in config["services"].items():
-            deploy = {
-                key: value for key, value in _omit(service.get("deploy", {}), {"replicas"}).items() if value
-            }
-            parts[f"service {name}"] = {**_omit(service, SERVICE_KEYS), "deploy": deploy}
-        own = {network.key for network in self.networks}
-        for key, network in config["networks"].items():
-            parts[f"network {key}"] = _omit(network, {"name", "external"} if key in own else ())
-        return parts
+    def _list_differences(self, result: Config) -> Iterator[str]:
+        ignored = {"services", "jobs", "networks", OWN_KEY}
+        for key in sorted((self.config.keys() | result.keys()) - ignored):
+            before, after = self.config.get(key), result.get(key)
+            if key in _RESOURCES:  # Compose leaves out those that no service needs any longer
+                before = {name: (before or {}).get(name) for name in after or () if name != _MARKER_KEY}
+                after = {name: (after or {})[name] for name in before}
+            if before != after and not key.startswith("x-"):
+                yield key
+        placed = list_services(result)
+        for name, service in list_services(self.config).items():
+            if name in self.config["services"] or self._is_here(name):
+                # Compose derives a dependency from `network_mode`, which the marker replaces.
+                derived = {"depends_on"} if self._uses_marker(name) else set()
+                keys = _compare(service, self._plan(name), placed.get(name, {}))
+                yield from (f"{key} of service {name}" for key in keys if key not in derived)
+        if any(network["name"] == _MISSING for network in result["networks"].values()):
+            yield "the networks"
 
 
-def list_unguarded(project: Project, networks: Sequence[Network]) -> list[str]:
-    """Return the keys that lack the guard. A service without an own network needs it on an external one."""
-    base = project.base["networks"]
-    own = [network.key for network in networks if network.key in base]
-    joined = [service["networks"] for service in project.base["services"].values() if service.get("networks")]
-    others = sorted({min(keys) for keys in joined if keys.keys().isdisjoint(own)})
-    return [
-        key
-        for key in (*own, *others)
-        if not (is_guarded(base[key]) or base[key]["name"].endswith(GUARD_SUFFIX))
-    ]
+def _compare(service: Config, settings: _Settings, placed: Config) -> Iterator[str]:
+    """Yield the keys that are not as planned. Compose may copy our settings, as into a service's hooks."""
+    for key in sorted(service.keys() | placed.keys() | settings.keys()):
+        before, after = service.get(key), placed.get(key)
+        if key in ("deploy", "labels") and key in settings:
+            is_right = _drop_empty(after) == _drop_empty({**(before or {}), **settings[key]})
+        elif key in settings and key not in ("build", "triggers"):
+            is_right = _drop_empty(after) == _drop_empty(settings[key])
+        else:
+            # A service may have the env file in which COMPOSE_FILE has changed.
+            is_right = _omit(before, {*settings, "COMPOSE_FILE"}) == _omit(after, {*settings, "COMPOSE_FILE"})
+        if not (is_right or key.startswith("x-")):
+            yield key
 
 
-def _make_external(file: ProjectFile, key: str, name: str, *, saves: bool) -> Changes:
-    former = file.document.read("networks", key, "name") if saves else None
-    return {"external": "true", "name": name, **({f"{_SAVED}name": json.dumps(former)} if former else {})}
+def _omit(value: Any, keys: Collection[str]) -> Any:
+    if isinstance(value, dict):
+        return {key: _omit(item, keys) for key, item in value.items() if key not in keys} or None
+    return [_omit(item, keys) for item in value] if isinstance(value, list) else value
 
 
-def _format_number(text: str | None) -> str | None:
-    """The text may also be a variable."""
-    return text if text is None or text.isdecimal() else json.dumps(text)
+def _drop_empty(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {key: item for key, item in value.items() if item != {}} or None
+    return value
 
 
-def _omit(config: Config, keys: Collection[str]) -> Config:
-    return {key: value for key, value in config.items() if key not in keys and not key.startswith(_SAVED)}
+def _format_entry(settings: _Settings) -> dict[str, str]:
+    def format_value(key: str, value: object) -> str:
+        if value is None:
+            return "!reset null"
+        is_replaced = isinstance(value, dict | list) and key not in _MERGED
+        return "!override " * is_replaced + _dump(value)
+
+    return {key: format_value(key, value) for key, value in settings.items()}
+
+
+def _external(name: str) -> str:
+    return f"{{external: true, name: {_dump(name)}}}"
+
+
+def _dump(value: object) -> str:
+    return json.dumps(value, ensure_ascii=False)

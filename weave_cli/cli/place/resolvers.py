@@ -8,12 +8,12 @@ from typing import NamedTuple
 
 from weave_cli.attach.dns import get_dns_address
 from weave_cli.base.errors import HostError
+from weave_cli.base.names import MESH_NETWORK, NEAREST_LABEL
 from weave_cli.base.settings import Settings
 from weave_cli.cli.dns_default.resolver_options import has_ndots
 from weave_cli.cli.dns_default.server_list import choose_fallbacks
 from weave_cli.cli.dns_default.state import read_docker_dns
-from weave_cli.cli.place.compose import Config
-from weave_cli.cli.place.project import ProjectError
+from weave_cli.cli.place.compose import Config, ProjectError
 from weave_cli.host.system.host_resolver import list_name_servers, list_resolver_options, list_search_domains
 from weave_cli.net.search_domains import is_searchable
 from weave_cli.router_api.report.reports import Report
@@ -28,6 +28,8 @@ class HostResolver(NamedTuple):
     options: Sequence[str]
     is_limited: bool
     """The host has `--only-networks`, so only full names lead to other hosts."""
+    bypassed: str = ""
+    """A name server that Docker gives to containers, and to which weaveDNS does not forward."""
 
 
 class Zone(NamedTuple):
@@ -48,11 +50,7 @@ def read_resolver(report: Report, settings: Settings) -> HostResolver:
     with suppress(HostError):  # only root may be able to read Docker's configuration
         docker = read_docker_dns(settings)
         servers, options = docker.servers, docker.options
-    if servers and address not in servers and not set(servers).intersection(dns["Upstream"]):
-        raise ProjectError(
-            f"Docker gives containers the name server {servers[0]}, which weaveDNS would bypass",
-            hint="Run 'weave dns-default enable', so that weaveDNS forwards to it.",
-        )
+    is_bypassed = servers and address not in servers and not set(servers).intersection(dns["Upstream"])
     return HostResolver(
         address,
         dns["Domain"].strip("."),
@@ -60,6 +58,7 @@ def read_resolver(report: Report, settings: Settings) -> HostResolver:
         list(filter(is_searchable, list_search_domains())),
         options or list_resolver_options(),
         is_limited="OnlyNetworks" in report,
+        bypassed=servers[0] if is_bypassed else "",
     )
 
 
@@ -75,8 +74,16 @@ def plan_names(
     joined = {key: zones[key] for key in service.get("networks", ()) if key in zones}
     if not joined:
         return {}
-    # New search domains also make Compose recreate a stopped container, which would keep its old network.
-    search = [f"{zone.network}.{host.domain}" for zone in joined.values() if zone.is_own]
+    if host.bypassed:
+        raise ProjectError(
+            f"Docker gives containers the name server {host.bypassed}, which weaveDNS would bypass",
+            hint="Run 'weave dns-default enable', so that weaveDNS forwards to it.",
+        )
+    # With Docker's ndots:0, musl ignores search domains, and Docker answers first, from any local network.
+    has_strangers = not all(key in joined and joined[key].is_own for key in service["networks"])
+    has_remote = any(not joined.keys().isdisjoint(services[other].get("networks", ())) for other in away)
+    searches_first = host.is_limited or (has_strangers and has_remote)
+    search = _list_domains(list(joined.values()), host, searches_first=searches_first)
     lists = {"dns_search": [*search, *service.get("dns_search", host.search)]} if search else {}
     own = service.get("dns", [])
     inner = [zone for zone in zones.values() if zone.server in own]
@@ -90,11 +97,21 @@ def plan_names(
             hint=f"Place both on one host. Or add {host.address} to its dns: weaveDNS then answers first, and"
             " sends public names to the host's name servers.",
         )
-    if host.is_limited and not has_ndots(options := service.get("dns_opt", host.options)):
-        lists["dns_opt"] = [*options, "ndots:1"]  # with Docker's ndots:0, musl ignores search domains
+    if searches_first and not has_ndots(options := service.get("dns_opt", host.options)):
+        lists["dns_opt"] = [*options, "ndots:1"]
     if links := [link for link in service.get("links", ()) if ":" in link and link.partition(":")[0] in away]:
         lists["external_links"] = [*service.get("external_links", ()), *links]
     return {key: list(dict.fromkeys(values)) for key, values in lists.items()}
+
+
+def _list_domains(zones: Sequence[Zone], host: HostResolver, *, searches_first: bool) -> list[str]:
+    """With `ndots`, Docker forwards no short name, so the domains must cover all that weaveDNS would find."""
+    own = [zone.network for zone in zones if zone.is_own]
+    if not searches_first:
+        return [f"{network}.{host.domain}" for network in own]
+    external = [] if host.is_limited else [zone.network for zone in zones if not zone.is_own]
+    domains = [f"{network}.{NEAREST_LABEL}.{host.domain}" for network in (*own, *external)]
+    return domains + [host.domain] * (MESH_NETWORK in external)
 
 
 def _choose_internal(name: str, away: Sequence[Config], joined: Mapping[str, Zone]) -> Zone:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple, Protocol, TypeVar
 
+from weave_cli.base.names import PROJECT_LABEL
 from weave_cli.engine.api_types import ContainerDetails
 
 
@@ -35,7 +36,7 @@ def read_dependencies(details: ContainerDetails) -> Dependencies:
     # As in "db:service_healthy:false,cache:service_started:false".
     entries = labels.get("com.docker.compose.depends_on", "").split(",")
     return Dependencies(
-        project=labels.get("com.docker.compose.project", ""),
+        project=labels.get(PROJECT_LABEL, ""),
         service=labels.get("com.docker.compose.service", ""),
         depends_on=frozenset(entry.partition(":")[0] for entry in entries) - {""},
     )

@@ -45,6 +45,8 @@ WAS_RESTARTED: Final = "the weave plugin was restarted during this call"
 OUTDATED_NETWORK: Final = "this host has an outdated definition of network"
 #: The plugin's response, followed by an address, if it cannot rule out a duplicate.
 NO_DOCKER_RESPONSE: Final = "Docker did not report in time whether another container has address"
+#: The plugin's response on the network of a placed project, while an old copy of a service might join it.
+AWAITS_PLACEMENTS: Final = "this host is still checking which of the project's services belong here"
 #: Start errors caused by a missing plugin or router. Docker stores only the text, so there is no code to
 #: match. Each pattern names a weave driver or message, because the container may also use other plugins.
 _WEAVE_DOWN: Final = re.compile(
@@ -64,6 +66,7 @@ _WEAVE_DOWN: Final = re.compile(
             rf"{_CALL}\S+ bridge not present\. Did you launch weave\?",
             rf"{_CALL}{STARTS_LATER}",
             rf"{_CALL}{WAS_RESTARTED}",
+            rf"{_CALL}{AWAITS_PLACEMENTS}",
             rf"{re.escape(ACTIVATE)}: {IS_STOPPING}",
         )
     )

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import os
 import shutil
+import signal
 import subprocess
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Final
 
 from weave_cli.base.error_codes import Code
@@ -23,18 +26,38 @@ def find_program(name: str) -> str | None:
     return shutil.which(name) or shutil.which(name, path=SYSTEM_PATH)
 
 
-def run_program(arguments: Sequence[str], *, stdin: str = "") -> subprocess.CompletedProcess[str]:
-    """Run a program to completion. Raises HostError if it is missing or takes longer than 30 s."""
+class ProgramTimeoutError(HostError):
+    code = Code.PROGRAM_MISSING
+
+
+def run_program(
+    arguments: Sequence[str],
+    *,
+    stdin: str = "",
+    timeout_s: int = _TIMEOUT_S,
+    directory: str | None = None,
+    user: tuple[int, int] | None = None,
+) -> subprocess.CompletedProcess[str]:
+    """Run a program to completion. Raises HostError if it is missing or too slow. user: user and group ID."""
     try:
-        result = subprocess.run(
+        with subprocess.Popen(
             arguments,
             executable=find_program(arguments[0]),
-            input=stdin.encode(errors="surrogateescape"),
-            capture_output=True,
-            timeout=_TIMEOUT_S,
-            check=False,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            cwd=directory,
+            user=user[0] if user else None,
+            group=user[1] if user else None,
+            extra_groups=[] if user else None,
             start_new_session=True,  # Ctrl-C must not interrupt it half-way
-        )
+        ) as process:
+            try:
+                stdout, stderr = process.communicate(stdin.encode(errors="surrogateescape"), timeout_s)
+            except BaseException:
+                with suppress(ProcessLookupError):  # `docker compose` leaves its work to a child
+                    os.killpg(process.pid, signal.SIGKILL)
+                raise
     except FileNotFoundError as error:
         # The package name is the program's name up to the first dash.
         package = arguments[0].partition("-")[0]
@@ -46,8 +69,7 @@ def run_program(arguments: Sequence[str], *, stdin: str = "") -> subprocess.Comp
     except OSError as error:
         raise HostError(f"cannot run {arguments[0]}: {error.strerror}", code=Code.PROGRAM_MISSING) from error
     except subprocess.TimeoutExpired as error:
-        raise HostError(
-            f"{' '.join(arguments)} timed out after {_TIMEOUT_S} s", code=Code.PROGRAM_MISSING
-        ) from error
-    stdout, stderr = decode_text(result.stdout), decode_text(result.stderr)
-    return subprocess.CompletedProcess(arguments, result.returncode, stdout, stderr)
+        raise ProgramTimeoutError(f"{' '.join(arguments)} timed out after {timeout_s} s") from error
+    return subprocess.CompletedProcess(
+        arguments, process.returncode, decode_text(stdout), decode_text(stderr)
+    )

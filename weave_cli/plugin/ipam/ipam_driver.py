@@ -59,6 +59,8 @@ class IpamDriver:
         self._networks = 0
         self.isolating_addresses: set[int] = set()
         """Addresses on networks that isolate their containers, until the network driver has seen them."""
+        self.requesters: dict[int, str] = {}
+        """The names of the containers that have just got these addresses, from Docker 29 on."""
 
     def calls(self) -> dict[str, CallHandler]:
         return {
@@ -109,6 +111,7 @@ class IpamDriver:
             address = pool.subnet.address
         else:
             address = await self._choose_ipv4(request, pool)
+            self.requesters[address] = request.container_name
             if request.isolates_containers:
                 self.isolating_addresses.add(address)
             else:
@@ -128,6 +131,7 @@ class IpamDriver:
             return {}
         if pool is not None and address == pool.subnet.address:
             return {}  # the placeholder gateway was never allocated
+        self.requesters.pop(address, None)
         self._addresses.release(Cidr(address, pool.subnet.prefix_len if pool else Cidr.BITS))
         return {}
 

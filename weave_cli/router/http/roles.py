@@ -14,6 +14,7 @@ from weave_cli.router.expose.subsystem import ExposeSubsystem
 from weave_cli.router.ipam.service import AllocatorService
 from weave_cli.router.networks.directory import NetworkDirectory
 from weave_cli.router.networks.status import NetworkStatus
+from weave_cli.router.placements.subsystem import PlacementSubsystem
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.responses import RejoinResult
 
@@ -44,6 +45,8 @@ class RouterService(Protocol):
     def networks(self) -> NetworkDirectory: ...
     @property
     def network_status(self) -> NetworkStatus: ...
+    @property
+    def placements(self) -> PlacementSubsystem: ...
     @property
     def ipv6_subnets(self) -> Ipv6Subnets: ...
     @property

@@ -48,6 +48,7 @@ from weave_cli.router.http.name_routes import NameRoutes
 from weave_cli.router.http.network_routes import NetworkRoutes
 from weave_cli.router.http.pacing import ReaderPace
 from weave_cli.router.http.parameters import error_response, text_response
+from weave_cli.router.http.placement_routes import PlacementRoutes
 from weave_cli.router.http.roles import RouterService
 from weave_cli.router.http.router_routes import RouterRoutes
 from weave_cli.router_api.endpoints import IF_READY_HEADER, INSTANCE_HEADER
@@ -87,6 +88,7 @@ def make_application(
     application.on_shutdown.append(clients.on_shutdown)
     application.add_routes(NetworkRoutes(router).routes())
     application.add_routes(ExposureRoutes(router).routes())
+    application.add_routes(PlacementRoutes(router.placements).routes())
     application.add_routes(make_member_routes(router.members, policy))
     if router.addresses is not None:
         application.add_routes(AddressRoutes(router.addresses).routes())

@@ -6,7 +6,7 @@ absent from the reports of Go routers and earlier versions.
 
 from __future__ import annotations
 
-from typing import Final, NotRequired, TypedDict
+from typing import Any, Final, NotRequired, TypedDict
 
 from weave_cli.router_api.report.address_conflicts import DuplicateAddress, NetworkOverlap
 from weave_cli.router_api.report.devices import DeviceProblem
@@ -119,6 +119,8 @@ class Report(TypedDict):
     """The shared networks whose subnets overlap; present only if there are any."""
     OnlyNetworks: NotRequired[list[str]]
     """The list of `--only-networks`."""
+    Placements: NotRequired[dict[str, dict[str, Any]]]
+    """What `weave place` has put on each host, by peer name (placements.py); present only if there is any."""
     OtherVersions: NotRequired[dict[str, str]]
     """The versions that differ from this router's, by peer name; present only if there are any."""
     RefusedPrograms: NotRequired[list[RefusedProgram]]

@@ -13,15 +13,20 @@ from typing import Final, NamedTuple
 from weave_cli.base.names import EXTERN_OWNER
 from weave_cli.base.plurals import abbreviate
 from weave_cli.router_api.container_records import Health
+from weave_cli.router_api.placements import HostPlacements
 from weave_cli.router_api.report.dns import Dns, Key, NamedAddress, list_live_names, map_named_addresses
 from weave_cli.router_api.report.host_states import Host, HostState, natural_key
 from weave_cli.router_api.report.limited_names import read_names
+from weave_cli.router_api.report.placements import read_placements
 from weave_cli.router_api.report.reports import Report
 
 #: Views show this instead of the health that a container had when its host was last heard.
 UNREACHABLE: Final = "unreachable"
 _RUNNING: Final = "running"
 _STOPPED: Final = "stopped"
+_NOT_CREATED: Final = "not-created"
+_CUT_OFF: Final = "cut-off"
+_IDLE: Final = (_STOPPED, _NOT_CREATED, _CUT_OFF)
 _UNKNOWN: Final = "unknown"
 #: A service has the first of these states that any of its containers has.
 _STATES: Final = (
@@ -48,6 +53,8 @@ class Service:
     host: Host
     containers: list[Container] = field(default_factory=list)
     networks: set[str] = field(default_factory=set)
+    idle_state: str = _STOPPED
+    """Its state while none of its containers runs on a weave network."""
 
     @property
     def label(self) -> str:
@@ -60,7 +67,7 @@ class Service:
         if self.host.is_restarting:
             return _UNKNOWN
         states = {container.state for container in self.containers}
-        return next((state for state in _STATES if state in states), _STOPPED)
+        return next((state for state in _STATES if state in states), self.idle_state)
 
 
 def _is_unreachable(host: Host) -> bool:
@@ -97,10 +104,23 @@ def list_services(report: Report, others: Sequence[Host]) -> list[Service]:
             if container:
                 state = UNREACHABLE if _is_unreachable(host) else container.state
                 service.containers.append(container._replace(state=state))
+    for origin, placed in read_placements(report).items():
+        for project, name, state in _list_placed(placed) if origin in hosts else ():
+            new = Service(project, name, hosts[origin], idle_state=state)
+            if services.setdefault((origin, project, name), new) is not new and state == _CUT_OFF:
+                services[origin, project, name].idle_state = state
     return sorted(
         services.values(),
         key=lambda each: (not each.project, each.project, each.name, natural_key(each.host.label)),
     )
+
+
+def _list_placed(host: HostPlacements) -> Iterator[tuple[str, str, str]]:
+    """Yield project, service, and the state that it has if no container of it is known."""
+    for placement in host.placements:
+        on_weave = (name for name, service in placement.here.items() if service.is_on_weave)
+        yield from ((placement.project, name, _NOT_CREATED) for name in on_weave)
+    yield from ((cut.project, cut.service, _CUT_OFF) for cut in host.cut_offs)
 
 
 def _list_parts(dns: Dns) -> Iterator[tuple[str, str, str, list[str], Container | None]]:
@@ -129,12 +149,12 @@ def map_sole_services(services: Sequence[Service]) -> defaultdict[str, list[str]
     """Map peer names to the labels of the services that run on no other reachable host."""
     running = defaultdict(list)
     for service in services:
-        if service.state not in (UNREACHABLE, _STOPPED):
+        if service.state not in (UNREACHABLE, *_IDLE):
             running[service.label].append(service)
     sole = defaultdict(list)
     for service in services:
         has_replica = any(_are_replicas(service, other) for other in running[service.label])
-        if service.state != _STOPPED and not has_replica:
+        if service.state not in _IDLE and not has_replica:
             sole[service.host.key].append(service.label)
     return sole
 

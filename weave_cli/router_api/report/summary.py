@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence, Set
+from itertools import islice
 from typing import Final, NamedTuple
 
 from weave_cli.base.daemon_changes import CHANGE_IN_PROGRESS
@@ -20,6 +21,7 @@ from weave_cli.router_api.report.host_states import Host, HostState, list_hosts
 from weave_cli.router_api.report.ipam import Ipam, RingState, describe_pause, find_ring_state
 from weave_cli.router_api.report.mesh import describe_conflict, describe_missing_address
 from weave_cli.router_api.report.mtu import find_larger_containers
+from weave_cli.router_api.report.placements import list_placement_problems
 from weave_cli.router_api.report.plugin_problems import describe_egress_fault, describe_waiting
 from weave_cli.router_api.report.reports import Report, describe_storage
 
@@ -96,6 +98,8 @@ def list_local_problems(report: Report) -> Iterator[str]:
     if "Storage" in report:
         yield describe_storage(report["Storage"])
     yield from describe_device_problems(report.get("DeviceProblems", ()))
+    for problem in islice(list_placement_problems(report), _MAX_NOTES):
+        yield Message(f"{problem.message}.", problem.fix)
     yield from map(describe_overlap_with_fix, report.get("OverlappingNetworks", ())[:_MAX_NOTES])
     if larger := find_larger_containers(report["Router"].get("Mtu")):
         yield Message(f"{larger.message}. To fix it:", larger.fix)

@@ -2,11 +2,12 @@
 
 import pytest
 
+from weave_cli.base.names import PROJECT_LABEL
 from weave_cli.deploy.observation import read_default_networks
 from weave_cli.engine.attachments import list_attachments, list_driver_networks
 from weave_cli.plugin.compose_services import list_services
 from weave_cli.plugin.ipam.requesters import list_new
-from weave_cli.router_api.discovery import ONEOFF_LABEL, PROJECT_LABEL, SERVICE_LABEL
+from weave_cli.router_api.discovery import ONEOFF_LABEL, SERVICE_LABEL
 
 
 @pytest.mark.parametrize("second", [{}, {"IPAMConfig": {"IPv4Address": "10.32.5.6"}}])

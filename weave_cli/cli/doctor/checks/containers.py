@@ -31,6 +31,7 @@ from weave_cli.cli.doctor.checks.docker_answers import check_docker_answers
 from weave_cli.cli.doctor.checks.duplicates import check_docker_ipam, check_duplicates
 from weave_cli.cli.doctor.checks.missing_hubs import check_hubs
 from weave_cli.cli.doctor.checks.multicast import check_multicast
+from weave_cli.cli.doctor.checks.placements import check_placements
 from weave_cli.cli.doctor.checks.published_ports import check_published_ports
 from weave_cli.cli.doctor.checks.second_copies import check_second_copies
 from weave_cli.cli.doctor.context import CheckContext
@@ -82,6 +83,7 @@ def check_containers(context: CheckContext) -> Iterator[Finding]:
     yield from _check_networks(client)
     yield from check_docker_answers(context, with_network)
     yield from check_second_copies(context)
+    yield from check_placements(context)
     yield from check_hubs(context, with_network)
     yield from check_multicast(context, with_network)
     yield from check_published_ports(client, with_network)

@@ -6,12 +6,14 @@ Two copies on one network, in one project, may be intended replicas, so they get
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from glob import glob
 from typing import Final
 
 from weave_cli.attach.records import map_shared_network_ids
 from weave_cli.base.fixes import advise
+from weave_cli.base.names import PROJECT_LABEL
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, note, warning
 from weave_cli.engine.api_types import AnyContainer, ContainerDetails, ContainerRow
@@ -19,10 +21,17 @@ from weave_cli.engine.container_values import has_restart_policy, read_labels, r
 from weave_cli.engine.lookup import inspect_rows, list_container_rows
 from weave_cli.engine.restarts.failed_starts import failed_without_plugin
 from weave_cli.router_api.container_records import parse_record
-from weave_cli.router_api.discovery import ONEOFF_LABEL, PROJECT_LABEL, SERVICE_LABEL
+from weave_cli.router_api.discovery import ONEOFF_LABEL, SERVICE_LABEL
+from weave_cli.router_api.placements import HostPlacements
+from weave_cli.router_api.report.placements import read_placements
 from weave_cli.router_api.report.reports import Report
 
 _FILES_LABEL: Final = "com.docker.compose.project.config_files"
+#: Monitoring tools and VPNs mount these to work with their host.
+_SYSTEM_PATHS: Final = re.compile(
+    r"/(|etc|tmp|usr|usr/src|var/log|var/lib/docker(/containers|/volumes)?)"
+    r"|/(boot|dev|proc|sys|(usr/)?lib/modules|(var/)?run(?!/media))(/.*)?"
+)
 FIND_DATA: Final = "Find out which copy has your data; the newer one has usually started empty."
 
 
@@ -33,8 +42,12 @@ def check_second_copies(context: CheckContext) -> Iterator[Finding]:
     shared = map_shared_network_ids(client)
     labels = [PROJECT_LABEL, SERVICE_LABEL, f"{ONEOFF_LABEL}=False"]
     rows = list_container_rows(client, all=True, filters={"label": labels})
+    own = read_placements(report).get(report["Router"]["Name"], HostPlacements())
+    cut_off = {(cut.project, cut.service) for cut in own.cut_offs}  # these have a finding of their own
     for row in filter(keeps_data, rows):
         project, service = read_labels(row)[PROJECT_LABEL], read_labels(row)[SERVICE_LABEL]
+        if (project, service) in cut_off:
+            continue
         networks = {shared[name] for name in read_networks(row) if name in shared}
         left = _list_left_networks(row, rows, shared)
         strays = list_other_hosts(report, project, service, left)
@@ -89,6 +102,8 @@ def keeps_data(container: AnyContainer) -> bool:
 
 def is_data_mount(kind: str, source: str) -> bool:
     """Whether it is a volume or a directory. A source that this user cannot see counts as a directory."""
+    if kind == "bind" and _SYSTEM_PATHS.fullmatch(os.path.normpath(source)):
+        return False
     return kind == "volume" or (kind == "bind" and (os.path.isdir(source) or not os.path.exists(source)))
 
 

@@ -43,7 +43,7 @@ class LimitedResolver(NameResolver):
         is_listed = any(each.admits(address) and each.has_name(name) for each in self._limit.networks)
         return ReverseName(f"{name}{self._suffix}." if is_listed else None, client, is_pending)
 
-    def resolve(self, question: Question, find_client: Callable[[], Client]) -> Resolution:
+    def _resolve(self, question: Question, find_client: Callable[[], Client]) -> Resolution:
         if question.is_short:
             return _FORWARD
         if question.is_in_domain and (own := self._list_own(question.name)):
@@ -64,7 +64,7 @@ class LimitedResolver(NameResolver):
                 return Resolution([] if missing.is_reserved else None, client)
             if name == network.zone:
                 return Resolution(None, client, has_descendants=True)
-            return _within(network, super().resolve(question, lambda: client), client)
+            return _within(network, super()._resolve(question, lambda: client), client)
         return Resolution(None, client, is_pending=client.is_new and not all(groups))
 
     def _list_own(self, name: str) -> list[int]:

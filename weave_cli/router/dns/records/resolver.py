@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Final, NamedTuple, TypeVar
 
-from weave_cli.base.names import EXTERN_OWNER, MESH_NETWORK, PeerName
+from weave_cli.base.names import EXTERN_OWNER, MESH_NETWORK, NEAREST_LABEL, PeerName
 from weave_cli.net.dns_names import find_wildcard, split_name
 from weave_cli.net.roles import Role
 from weave_cli.router.dns.records.own_service import OwnService, find_own_service, is_service_name, select_own
@@ -143,6 +143,22 @@ class NameResolver:
         return name
 
     def resolve(self, question: Question, find_client: Callable[[], Client]) -> Resolution:
+        """Below NEAREST_LABEL, each name of the domain exists again, and prefers this host's containers."""
+        name = fold_relative(question.name).removesuffix(self._suffix)
+        label = name.removesuffix(NEAREST_LABEL)
+        if not question.is_in_domain or label == name or label[-1:] not in ("", "."):
+            return self._resolve(question, find_client)
+        if not label:
+            return Resolution(None, has_descendants=True)
+        resolution = self._resolve(question._replace(name=f"{label}{self._suffix[1:]}."), find_client)
+        if not resolution.addresses:
+            return resolution
+        return resolution._replace(addresses=_prefer(resolution.addresses, self._is_local))
+
+    def _is_local(self, address: int) -> bool:
+        return any(member.endpoint.interface for member in self._records.find_address(address))
+
+    def _resolve(self, question: Question, find_client: Callable[[], Client]) -> Resolution:
         """Resolve a question from explicit names, then network-scoped names, then wildcards."""
         client = LazyClient(find_client, self._records)
         name = fold_relative(question.name)

@@ -10,7 +10,7 @@ from tests.unit.router.dns.records.names import Names
 from tests.unit.router.dns.registry_harness import OTHER, THIRD, US
 from weave_cli.attach.records import read_project
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import format_peer_name
+from weave_cli.base.names import PROJECT_LABEL, format_peer_name
 from weave_cli.cli.doctor.checks.hidden_services import find_hidden_services
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.plugin.compose_services import derive_services
@@ -22,7 +22,7 @@ from weave_cli.router.dns.records.table import RecordTable
 from weave_cli.router.dns.registry.entries import NameEntry
 from weave_cli.router.dns.registry.resolution import UNKNOWN_CLIENT, Client
 from weave_cli.router_api.compose_services import ComposeService, parse_services
-from weave_cli.router_api.discovery import ONEOFF_LABEL, PROJECT_LABEL, SERVICE_LABEL
+from weave_cli.router_api.discovery import ONEOFF_LABEL, SERVICE_LABEL
 
 _OWN = "10.32.0.1"
 _FOREIGN = "10.32.0.2"

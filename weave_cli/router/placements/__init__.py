@@ -1,0 +1,1 @@
+"""The placements of Compose projects on all hosts (docs/protocol/placements.md)."""
