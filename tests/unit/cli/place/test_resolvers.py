@@ -1,0 +1,79 @@
+"""The name servers, search domains and options that a service gets."""
+
+import pytest
+
+from tests.unit.cli.place.helpers import HOST, cases
+from weave_cli.cli.place.compose import ProjectError
+from weave_cli.cli.place.resolvers import Zone, plan_names
+
+_ZONES = {
+    "default": Zone("shop", is_own=True, server="10.48.0.0"),
+    "edge": Zone("edge", is_own=False),
+    "auto": Zone("weave", is_own=False),
+    "a": Zone("shop-a", is_own=True, server="10.48.1.0", is_internal=True),
+    "b": Zone("shop-b", is_own=True, server="10.48.2.0", is_internal=True),
+}
+_NEAREST = "shop._nearest.weave.local"
+_LIMITED = HOST._replace(is_limited=True)
+_BRIDGED = {"networks": ["default", "bridge"], "away": ["api"]}
+
+
+def plan(host=HOST, away=("db",), **web):
+    others = {"db": {"networks": ["b"]}, "mq": {"networks": ["a"]}, "api": {"networks": ["default"]}}
+    return plan_names("web", {"web": {"networks": ["default", "edge"], **web}, **others}, away, _ZONES, host)
+
+
+def test_a_service_gets_weave_dns_with_a_fallback_and_searches_only_its_own_networks():
+    assert plan() == {"dns": ["172.17.0.1", "192.0.2.53"], "dns_search": ["shop.weave.local", "lan"]}
+    assert plan(**plan()) == plan()
+    assert plan(networks=["bridge"]) == {}
+
+
+@cases(
+    ("case", "search", "options"),
+    {
+        "only its own network": ({"networks": ["default"], "away": ["api"]}, ["shop.weave.local"], None),
+        "a bridge, and nothing remote": ({**_BRIDGED, "away": []}, ["shop.weave.local"], None),
+        "a bridge": (_BRIDGED, [_NEAREST], ["ndots:1"]),
+        "an external network": ({"away": ["api"]}, [_NEAREST, "edge._nearest.weave.local"], ["ndots:1"]),
+        "the automatic network": (
+            {"networks": ["default", "auto"], "away": ["api"]},
+            [_NEAREST, "weave._nearest.weave.local", "weave.local"],
+            ["ndots:1"],
+        ),
+        "a limited host": ({"host": _LIMITED}, [_NEAREST], ["ndots:1"]),
+        "its own options": ({**_BRIDGED, "dns_opt": ["rotate"]}, [_NEAREST], ["rotate", "ndots:1"]),
+        "its own ndots": ({**_BRIDGED, "dns_opt": ["ndots:2"]}, [_NEAREST], None),
+        "the host's options": (
+            {"host": _LIMITED._replace(options=["edns0"])},
+            [_NEAREST],
+            ["edns0", "ndots:1"],
+        ),
+    },
+)
+def test_ndots_is_set_where_another_projects_container_could_answer_first(case, search, options):
+    lists = plan(**case)
+    assert (lists["dns_search"], lists.get("dns_opt")) == ([*search, "lan"], options)
+
+
+def test_a_services_own_name_server_is_bypassed_only_on_request():
+    assert "dns" not in plan(dns=["192.0.2.9"])
+    assert "dns" not in plan(dns=["10.48.0.0"], depends_on={"db": {}})
+    with pytest.raises(ProjectError, match="its own dns"):
+        plan(dns=["192.0.2.9"], depends_on={"db": {}})
+    assert plan(dns=["192.0.2.9", "172.17.0.1"], depends_on={"db": {}})["dns"] == ["172.17.0.1", "192.0.2.9"]
+
+
+def test_dockers_own_name_server_is_not_bypassed():
+    with pytest.raises(ProjectError, match="would bypass"):
+        plan(HOST._replace(bypassed="192.0.2.9"))
+
+
+def test_of_two_internal_networks_the_one_with_the_remote_services_answers():
+    assert plan(networks=["a", "b"])["dns"] == ["10.48.2.0"]
+    with pytest.raises(ProjectError, match="internal networks"):
+        plan(networks=["a", "b"], away=("db", "mq"))
+
+
+def test_the_alias_of_a_link_to_another_host_is_kept():
+    assert plan(links=["db:sql", "db", "api:app"], external_links=["x"])["external_links"] == ["x", "db:sql"]
