@@ -7,6 +7,7 @@ In a swarm, Compose does not check that networks exist, so a volume with the sam
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from http import HTTPStatus
@@ -21,6 +22,8 @@ from weave_cli.engine.connection.client import Docker, docker_errors, ignoring_e
 from weave_cli.engine.container_values import read_labels
 from weave_cli.engine.lookup import list_network_rows, list_newest_rows
 from weave_cli.engine.networks import remove_network
+
+log = logging.getLogger(__name__)
 
 
 def ensure_guards(client: Docker, project: str, names: Collection[str]) -> bool:
@@ -37,6 +40,7 @@ def ensure_guards(client: Docker, project: str, names: Collection[str]) -> bool:
         elif row:
             continue
         _create_network(client, project, name)
+        log.info("created the guard %s of project %s", name, project)
     return is_complete
 
 

@@ -1,4 +1,5 @@
-# An ordinary project, for ../../guides/compose.md. Small web servers stand in for an application and its database.
+# A project for ../../guides/compose.md. Small web servers stand in for an application and its database.
+x-weave-hosts: host1 # for the services that name no host
 services:
   web:
     image: busybox
@@ -7,6 +8,7 @@ services:
     command: httpd -f -h /etc
     depends_on: [db]
   db:
+    x-weave-hosts: host2
     image: busybox
     init: true
     restart: always

@@ -21,7 +21,7 @@ from tests.lab.harness.hosts import LabHost
 from tests.lab.harness.systemd import boot_with_systemd
 from tests.lab.harness.terminal import Terminal
 from tests.lab.helpers.checks import resolves, until
-from tests.lab.helpers.operations import address, at_once, names, wait_for_connections
+from tests.lab.helpers.operations import address, at_once, wait_for_connections
 from tests.lab.needs import CACHE
 
 _TOKEN: Final = "weave1_..."
@@ -79,7 +79,7 @@ def _follow_host_down_guide(
     hosts: tuple[LabHost, LabHost], shells: dict[str, Terminal], terminals: ExitStack
 ) -> None:
     host1, host2 = hosts
-    place, move, check_moved, place_back, move_back, check_back = read_steps(
+    place, move, check_moved, give_up, move_back, check_back = read_steps(
         "## Move", "## What", path="docs/guides/host-down.md"
     )
 
@@ -91,7 +91,6 @@ def _follow_host_down_guide(
             _compare(output.partition("visits=")[0], expected.partition("visits=")[0])
         return output
 
-    old = address(host2, "shop-db-1")
     host2.power_off()
     follow(place)
     follow(move)
@@ -101,16 +100,17 @@ def _follow_host_down_guide(
     host2.boot()
     compose_plugin.install(host2)  # it is not on the part of the disk that a lab host keeps
     wait_for_connections(host1, 1, timeout=120)
-    until(lambda: {old, new} <= {entry["Address"] for entry in names(host1)}, 90, "both databases run")
-    until(lambda: resolves(host2, "shop-api-1", "db") == old, 60, "host2 uses its own database")
+    until(lambda: resolves(host2, "shop-api-1", "db") == new, 90, "host2 uses the new database")
+    until(lambda: "cut-off" in host1.run("weave status services"), 30, "the old database is cut off")
     assert resolves(host1, "shop-api-1", "db") == new
-
-    follow(place_back)
-    follow(move_back)
-    until(lambda: resolves(host1, "shop-api-1", "db") == old, 20, "the name leads to host2")
-    until(lambda: f"db={old} " in follow(check_back), 60, "the shop uses the old database")
     shells["host2"] = _open_shell(host2, terminals)
     _run(shells["host2"], "cd docs/examples/shop")
+
+    follow(give_up)
+    follow(move_back)
+    old = address(host2, "shop-db-1")
+    until(lambda: resolves(host1, "shop-api-1", "db") == old, 20, "the name leads to host2")
+    until(lambda: f"db={old} " in follow(check_back), 60, "the shop uses the old database")
 
 
 @pytest.fixture

@@ -53,6 +53,8 @@ class Mesh:
         """Remove what a test has added. Returns whether the hosts are as they were after the launch."""
         with suppress(AssertionError, CommandError, DockerException, OSError):
             for host in self.hosts:
+                for placement in ask_router(host, "/placement")["Placements"]:
+                    host.run(f"{_API}/placement/{placement['Project']} -X DELETE")
                 cleanup.remove_users_objects(host)
             return until(self._is_restored, _SETTLE_S, "the mesh is as it was", every=0.1)
         return False

@@ -29,9 +29,14 @@ class Change(NamedTuple):
     def find_last(self, name: str) -> PlacedService | None:
         """Return what a service was at the last placement. A renamed one is recognized by its data."""
         former = self.last.services if self.last else ()
-        dropped = (each for each in former if each.name not in self.services)
-        renamed = (each for each in dropped if not set(each.data).isdisjoint(self.keys[name]))
-        return next((each for each in former if each.name == name), None) or next(renamed, None)
+        renamed = (each for each in former if self._is_former_name(each.name, name, each.data))
+        same = next((each for each in former if each.name == name), None)
+        is_unchanged = same and not (self.keys[name] and set(same.data).isdisjoint(self.keys[name]))
+        return same if is_unchanged else next(renamed, same)
+
+    def _is_former_name(self, other: str, name: str, data: Collection[str]) -> bool:
+        """Whether this data of another service is now that of `name`. The two may also just share it."""
+        return bool(set(data).intersection(self.keys[name]).difference(self.keys.get(other, ())))
 
     def was_here(self, name: str) -> bool | None:
         """None if the service had no placement."""
@@ -46,9 +51,16 @@ class Change(NamedTuple):
         return not self.was_here(name) or bool(self.list_cut_offs(name))
 
     def list_holders(self, name: str) -> list[Holder]:
-        """Another service that merely shares a volume with this one is not a copy of it."""
-        holders = self.others.list_holders(name, self.keys[name])
-        return [each for each in holders if each.service == name or each.service not in self.services]
+        return [
+            holder
+            for holder in self.others.list_holders(name, self.keys[name])
+            if holder.service == name
+            or self._is_former_name(holder.service, name, self.others.list_data(holder))
+        ]
+
+    def has_data(self, name: str) -> bool:
+        """Another host may know better: it has the image, or has written into a directory from Git."""
+        return bool(self.keys[name]) or any(map(self.others.list_data, self.list_holders(name)))
 
     def list_declared(self, name: str) -> Set[str]:
         return self.declaration.hosts[name] if self.declaration else frozenset()
@@ -73,7 +85,7 @@ class Change(NamedTuple):
 
     def list_victims(self, name: str) -> list[Holder]:
         """Return the copies that `--force` replaces. Replicas that the user wants are never among them."""
-        if not (self.keys[name] and self.is_arriving(name)):
+        if not (self.has_data(name) and self.is_arriving(name)):
             return []
         holders = [each for each in self.list_holders(name) if not self.others.is_superseded(each)]
         peers = {each.peer for each in holders}
@@ -109,8 +121,10 @@ class Change(NamedTuple):
             owner = self.services[name].get("network_mode", "").removeprefix("service:")
             for peer, service in self.list_victims(name):
                 yield Takeover(secrets.token_hex(6), peer, service, name)
-                if owner in here and not self.list_victims(owner):  # clients reach the old copy through it
-                    yield Takeover(secrets.token_hex(6), peer, owner, owner)
+                # Clients reach the old copy through the service whose network it uses.
+                if owner in here and self.is_arriving(owner) and not self.list_victims(owner):
+                    if peer not in self.list_declared(owner):
+                        yield Takeover(secrets.token_hex(6), peer, owner, owner)
 
     def _keep_takeovers(self, here: Set[str]) -> Iterator[Takeover]:
         successors = {last.name: name for name in here if (last := self.find_last(name))}

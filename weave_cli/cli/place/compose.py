@@ -97,8 +97,20 @@ class Compose(NamedTuple):
         return list(filter(None, config["x-files"].replace("$$", "$").split(separator))), separator
 
     def _read_json(self, selection: Sequence[str]) -> Config:
-        config: Config = json.loads(self.run(*selection, *_EVERYTHING, "--format=json"))
-        return {"services": {}, "jobs": {}, "networks": {}, "volumes": {}, **config}
+        arguments = (*selection, *_EVERYTHING, "--format=json")
+        config: Config = {"services": {}, "jobs": {}, "networks": {}, "volumes": {}}
+        config |= json.loads(self.run(*arguments))
+        hooks = [hook for service in config["services"].values() for hook in service.get("pre_start", ())]
+        if users := [*config["jobs"].values(), *hooks]:
+            # Compose leaves out what no service uses. This option is newer than our oldest Compose.
+            complete = json.loads(self.run("--all-resources", *arguments))
+            networks = {key for user in users for key in user.get("networks", ())}
+            volumes = {mount.get("source") for user in users for mount in user.get("volumes", ())}
+            for section, keys in (("networks", networks), ("volumes", volumes)):
+                config[section] |= {
+                    key: value for key, value in complete.get(section, {}).items() if key in keys
+                }
+        return config
 
 
 @contextmanager

@@ -49,7 +49,8 @@ def map_mounts(config: Config) -> dict[str, list[Mount]]:
     mounts = {
         name: [
             Mount(mount["source"].replace("$$", "$"), not mount.get("read_only"))
-            for mount in service.get("volumes", ())
+            for container in (service, *service.get("pre_start", ()))
+            for mount in container.get("volumes", ())
             if "source" in mount and is_data_mount(mount["type"], mount["source"])
         ]
         for name, service in list_services(config).items()
@@ -129,7 +130,7 @@ class ProjectData:
         for parent, directories, files in os.walk(os.path.realpath(directory), onerror=errors.append):
             directories[:] = [name for name in directories if name != ".git"]
             for name in files:
-                if (path := os.path.join(parent, name)) in self._own_files:
+                if (path := os.path.join(parent, name)) in self._own_files or name == ".git":
                     continue
                 if not self._project.git.is_unchanged(path):
                     return Content.DATA

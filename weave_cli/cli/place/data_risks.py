@@ -69,7 +69,7 @@ class DataRisks:
     def _check_arriving(self, name: str) -> Iterator[str]:
         change, others = self._change, self._others
         # Another host may have written into a directory that has only files from Git here.
-        if not (change.is_arriving(name) and (change.keys[name] or self._data.mounts[name])):
+        if not (change.is_arriving(name) and (change.has_data(name) or self._data.mounts[name])):
             return
         declared = change.list_declared(name)
         if peers := {holder.peer for holder in change.list_holders(name)} - declared:

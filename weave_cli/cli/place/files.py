@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.base.atomic_files import replace_file, rewrite_file, sync_path
+from weave_cli.base.directories import make_directory
 from weave_cli.base.interrupts import FINISHED, undone_by, uninterruptible
 from weave_cli.cli.place.compose import ProjectError
 
@@ -21,7 +22,7 @@ class ProjectFile:
     def __init__(self, name: str) -> None:
         self.name = name
         self.path = Path(os.path.realpath(name))  # a symbolic link must stay one
-        self.exists = self.path.exists()
+        self.exists = self.path.exists() and not self.path.is_dir()  # `.env` may be a virtual environment
         self.content = b""
         try:
             if self.exists:
@@ -68,7 +69,7 @@ class ProjectFile:
         self._mode, self._owner = status.st_mode & 0o666 | 0o600, (status.st_uid, status.st_gid)
         content = text.encode(errors="surrogateescape")
         if not self.exists:
-            self.path.parent.mkdir(exist_ok=True)  # a repository need not have `.git/info`
+            make_directory(self.path.parent, mode=0o755)  # a repository need not have `.git/info`
             _create(self.path, content, self._mode, self._owner)
         elif content or os.path.islink(self.name):
             _overwrite(self.path, content)

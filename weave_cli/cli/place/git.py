@@ -26,7 +26,9 @@ class Git:
         return self._locate(path) in self._tracked
 
     def is_unchanged(self, path: str) -> bool:
-        return self.is_tracked(path) and self._locate(path) not in self._modified
+        """Git lists a submodule as a whole if any of its files has changed."""
+        location = Path(self._locate(path))
+        return self.is_tracked(path) and self._modified.isdisjoint(map(str, (location, *location.parents)))
 
     def read_tracked(self, name: str) -> str:
         """Return a file as Git has it; empty if it does not."""
@@ -57,15 +59,16 @@ class Git:
 
     @cached_property
     def _tracked(self) -> set[str]:
-        return self._list_files("--cached")
+        return self._list_files(self._directory, "ls-files", "-z", "--recurse-submodules", "--", ":/")
 
     @cached_property
     def _modified(self) -> set[str]:
-        return self._list_files("--modified")
+        top = self._run("rev-parse", "--show-toplevel").removesuffix("\n")
+        return self._list_files(top, "--no-optional-locks", "diff", "--name-only", "--no-relative", "-z")
 
-    def _list_files(self, option: str) -> set[str]:
-        names = filter(None, self._run("ls-files", "-z", option, "--", ":/").split("\0"))
-        return {os.path.normpath(os.path.join(self._directory, name)) for name in names}
+    def _list_files(self, directory: str, *arguments: str) -> set[str]:
+        names = filter(None, self._run(*arguments).split("\0"))
+        return {os.path.normpath(os.path.join(directory, name)) for name in names}
 
     def _locate(self, path: str) -> str:
         """Git tracks a symbolic link itself."""

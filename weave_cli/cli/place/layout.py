@@ -100,9 +100,15 @@ class Layout:
         if main is None:
             raise NoProjectError("this directory has no Compose file", hint="Go to the project's directory.")
         existing = [ProjectFile(name) for name in _OVERRIDES if os.path.exists(name)]
-        own = (file.name for file in existing if _has_own_content(file) or self._git.is_tracked(file.name))
+        own = (
+            file.name for file in existing if not _is_only_placement(file) or self._git.is_tracked(file.name)
+        )
         stem, suffix = os.path.splitext(main)
         return main, next(own, f"{stem}.override{suffix}")
+
+
+def _is_only_placement(file: ProjectFile) -> bool:
+    return bool(sections.split(file.name, file.text).project) and not _has_own_content(file)
 
 
 def _has_own_content(file: ProjectFile) -> bool:

@@ -61,6 +61,11 @@ class OtherHosts:
         }
         return sorted(placed | {holder for holder in self._containers if holder.service == name})
 
+    def list_data(self, holder: Holder) -> tuple[str, ...]:
+        placement = self.placements.get(holder.peer)
+        service = placement.here.get(holder.service) if placement else None
+        return service.data if service else ()
+
     def list_users(self) -> set[str]:
         """Return the peer names of the hosts that run any part of the project."""
         placed = {peer for peer, placement in self.placements.items() if placement.here}

@@ -21,7 +21,7 @@ from weave_cli.router_api.placements import Placement, make_owner_label
 #: Compose's errors show this name of a network or an image.
 _MISSING: Final = "run-weave-place-again"
 _PREFIX: Final = "placed-"
-_MARKER_KEY: Final = "placed-elsewhere"
+_MARKER_KEY: Final = "runs-elsewhere"
 #: A service without containers that needs the marker if no other does.
 _STAND_IN: Final = "weave-place"
 #: With this in a name, a renamed or copied project finds no network, and so cannot join the original.
@@ -190,6 +190,13 @@ class Override(NamedTuple):
 
     def verify(self, result: Config) -> None:
         """Raise ProjectError unless this is the placed project, and nothing else has changed."""
+        for name, service in result["services"].items():
+            for key in (key for hook in service.get("pre_start", ()) for key in hook.get("networks", ())):
+                if name in self.placement.here and key in self.config["networks"] and key not in self.local:
+                    raise ProjectError(
+                        f"a pre_start hook of service {name} names network {key} itself",
+                        hint="Remove the hook's 'networks', which an override cannot change.",
+                    )
         if wrong := next(self._list_differences(result), None):
             raise ProjectError(
                 f"no file was changed, because Compose would get wrong settings for {wrong}",
@@ -212,8 +219,6 @@ class Override(NamedTuple):
                 derived = {"depends_on"} if self._uses_marker(name) else set()
                 keys = _compare(service, self._plan(name), placed.get(name, {}))
                 yield from (f"{key} of service {name}" for key in keys if key not in derived)
-        if any(network["name"] == _MISSING for network in result["networks"].values()):
-            yield "the networks"
 
 
 def _compare(service: Config, settings: _Settings, placed: Config) -> Iterator[str]:

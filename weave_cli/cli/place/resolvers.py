@@ -82,11 +82,12 @@ def plan_names(
     # With Docker's ndots:0, musl ignores search domains, and Docker answers first, from any local network.
     has_strangers = not all(key in joined and joined[key].is_own for key in service["networks"])
     has_remote = any(not joined.keys().isdisjoint(services[other].get("networks", ())) for other in away)
-    searches_first = host.is_limited or (has_strangers and has_remote)
-    search = _list_domains(list(joined.values()), host, searches_first=searches_first)
-    lists = {"dns_search": [*search, *service.get("dns_search", host.search)]} if search else {}
     own = service.get("dns", [])
     inner = [zone for zone in zones.values() if zone.server in own]
+    asks_weave = not own or host.address in own or bool(inner)
+    searches_first = host.is_limited or (has_strangers and has_remote and asks_weave)
+    search = _list_domains(list(joined.values()), host, searches_first=searches_first)
+    lists = {"dns_search": [*search, *service.get("dns_search", host.search)]} if search else {}
     if all(key in joined and joined[key].is_internal for key in service["networks"]):
         lists["dns"] = [_choose_internal(name, [services[other] for other in away], joined).server, *own]
     elif not own or host.address in own or any(zone.is_internal for zone in inner):

@@ -46,7 +46,8 @@ def join(sections: Sections, *, head: str, tail: str, nickname: str) -> str:
     separator = "--- # own\n" if first and first[0] in " {" else ""
     rest = f"\n{_NOTE}\n---\n{tail}"
     marker = f"{_TAIL} {sections.project} on host {escape_line(nickname)} ({sections.peer})."
-    return f"{_HEAD}\n{head}---\n{_OWN}\n{separator}{own}{marker} Checksum: {_checksum(rest)}{rest}"
+    first_part = f"{_HEAD}\n{head}---\n{_OWN}\n{separator}"
+    return f"{first_part}{own}{marker} Checksum: {_checksum(first_part + rest)}{rest}"
 
 
 def split(name: str, text: str) -> Sections:
@@ -54,16 +55,15 @@ def split(name: str, text: str) -> Sections:
     tail = _TAIL_PATTERN.search(text)
     own = _HEAD_PATTERN.sub("", text[: tail.start()] if tail else text)
     if _HEAD in own or _TAIL in own:
-        raise _explain_edit(name, text, _HEAD if _HEAD in own else _TAIL)
-    if tail and tail[3] != _checksum(text[tail.end() :]):
-        raise _explain_edit(name, text, _TAIL)
+        raise _explain_edit(name)
+    if tail and tail[3] != _checksum("".join(_HEAD_PATTERN.findall(text)) + text[tail.end() :]):
+        raise _explain_edit(name)
     return Sections(own, tail[1], tail[2]) if tail else Sections(own)
 
 
-def _explain_edit(name: str, text: str, marker: str) -> ProjectError:
-    line = text.count("\n", 0, text.index(marker)) + 1
+def _explain_edit(name: str) -> ProjectError:
     return ProjectError(
-        f"the part of {name} that 'weave place' wrote from line {line} on has been edited",
+        f"a part of {name} that 'weave place' wrote has been edited",
         hint="Remove everything but your own settings from that file, and run the command again.",
     )
 

@@ -86,7 +86,11 @@ def test_force_is_a_takeover(case, victims):
         "a replica from 0.11.0": ({**_FAR_IS_DOWN, "adopted": {"db": True}}, True),
         "no data": ({"keys": {"db": ()}, "hosts": {FAR: placed(PlacedService("db"))}, "absent": [FAR]}, True),
         "another service shares its volume": (
-            {"hosts": {FAR: placed(DB._replace(name="web"))}, "absent": [FAR]},
+            {
+                "keys": {"web": DB.data, "db": DB.data},
+                "hosts": {FAR: placed(DB._replace(name="web"))},
+                "absent": [FAR],
+            },
             False,
         ),
         "a separate installation": ({"hosts": {FAR: placed(DB, networks=("own",))}, "absent": [FAR]}, False),

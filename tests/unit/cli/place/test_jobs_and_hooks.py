@@ -17,14 +17,14 @@ def load(name):
     return make_override(replay(recorded["before"]), PROJECTS[name][1]), replay(recorded["after"])
 
 
-@pytest.mark.parametrize("name", PROJECTS)
+@pytest.mark.parametrize("name", [name for name in PROJECTS if name != "hook with its own resources"])
 def test_what_compose_derives_from_the_override_is_accepted(name):
     override, result = load(name)
     assert override.render() == _RECORDED[name]["override"], "run record.py again"
     override.verify(result)
 
 
-@pytest.mark.parametrize("name", PROJECTS)
+@pytest.mark.parametrize("name", [name for name in PROJECTS if name != "hook with its own resources"])
 def test_jobs_and_hooks_are_only_on_networks_that_exist(name):
     """`docker compose config` does not check this."""
     override, result = load(name)
@@ -33,6 +33,12 @@ def test_jobs_and_hooks_are_only_on_networks_that_exist(name):
     containers = (each for service in services for each in (service, *service.get("pre_start", ())))
     names = {networks.get(key, {}).get("name") for each in containers for key in each["networks"]}
     assert names <= {network.name for network in override.networks}
+
+
+def test_a_hook_with_its_own_networks_is_refused():
+    override, result = load("hook with its own resources")
+    with pytest.raises(ProjectError, match="hook of service web names network default"):
+        override.verify(result)
 
 
 def test_a_job_exists_only_on_its_host_and_needs_nothing_from_others():

@@ -60,16 +60,17 @@ def test_an_editor_may_change_line_breaks():
 
 
 @cases(
-    ("old", "new", "line"),
+    ("old", "new"),
     {
-        "a value": ("scale: 0", "scale: 1", 8),
-        "an addition at the end": ("0}}\n", "0}}\nvolumes: {}\n", 8),
-        "the checksum": (" Checksum:", "", 8),
-        "an addition to the head": ("[a.yaml]\n", "[a.yaml]\nvolumes: {}\n", 1),
+        "a value": ("scale: 0", "scale: 1"),
+        "an addition at the end": ("0}}\n", "0}}\nvolumes: {}\n"),
+        "the checksum": (" Checksum:", ""),
+        "an addition to the head": ("[a.yaml]\n", "[a.yaml]\nvolumes: {}\n"),
+        "another included file": ("[a.yaml]", "[a.yaml, b.yaml]"),
     },
 )
-def test_an_edited_placement_is_refused(old, new, line):
-    with pytest.raises(ProjectError, match=f"from line {line} on has been edited"):
+def test_an_edited_placement_is_refused(old, new):
+    with pytest.raises(ProjectError, match="has been edited"):
         split("file", place(_OWN).replace(old, new))
 
 

@@ -12,13 +12,15 @@ from typing import Final
 
 from weave_cli.attach.records import NameScope, list_name_scopes, read_project
 from weave_cli.cli.doctor.checks.blocked_names import find_blocked_names
+from weave_cli.cli.doctor.checks.docker_dns import list_values, searches_networks
 from weave_cli.cli.doctor.checks.doubled_services import explain_double, find_doubles
 from weave_cli.cli.doctor.checks.hidden_services import find_hidden_services
 from weave_cli.cli.doctor.checks.leftover_services import check_leftover_services
+from weave_cli.cli.doctor.container_files import read_resolv_conf
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding
 from weave_cli.engine.container_values import RunningContainer
-from weave_cli.engine.lookup import list_container_rows
+from weave_cli.engine.lookup import inspect_listed, list_container_rows
 from weave_cli.host.netlink.netns import call_in_namespace
 from weave_cli.net.addresses import parse_address
 from weave_cli.net.roles import Role
@@ -46,8 +48,16 @@ def check_docker_answers(context: CheckContext, containers: Sequence[RunningCont
         if has_spokes:
             yield from find_blocked_names(client, local, known, resolve)
         if any(endpoint.network_id in scopes for endpoint in container.endpoints):
-            yield from find_hidden_services(client, local, unique, resolve)
+            hidden = list(find_hidden_services(client, local, unique, resolve))
+            if hidden and not _searches_first(context, container):
+                yield from hidden
     yield from check_leftover_services(context)
+
+
+def _searches_first(context: CheckContext, container: RunningContainer) -> bool:
+    """Such a container never asks Docker for the bare name of a service that runs."""
+    details = inspect_listed(context.docker, container.id)
+    return details is not None and searches_networks(list_values(read_resolv_conf(details), "search"))
 
 
 def _list_records(context: CheckContext) -> list[ContainerRecord]:

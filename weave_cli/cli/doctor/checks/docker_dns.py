@@ -9,6 +9,7 @@ from typing import Final
 from weave_cli.base.docker_service import advise_on_docker_restart
 from weave_cli.base.fixes import Fix, advise
 from weave_cli.base.host_port import WILDCARDS
+from weave_cli.base.names import NEAREST_LABEL
 from weave_cli.base.settings import is_older
 from weave_cli.cli.doctor.findings import Finding, failure, note, warning
 from weave_cli.engine.api_types import ContainerDetails
@@ -139,7 +140,14 @@ def format_names(names: Sequence[str]) -> str:
 
 def _blocks_short_names(options: Sequence[str], search: Sequence[str], domain: str) -> bool:
     is_searched = domain.lower().rstrip(".") in (entry.lower().rstrip(".") for entry in search)
-    return not is_searched and any(re.match(r"ndots:[1-9]", option) for option in options)
+    return not (is_searched or searches_networks(search)) and any(
+        re.match(r"ndots:[1-9]", option) for option in options
+    )
+
+
+def searches_networks(search: Sequence[str]) -> bool:
+    """Whether `weave place` has made a container look for short names on its weave networks first."""
+    return any(NEAREST_LABEL in entry.split(".") for entry in search)
 
 
 def list_values(resolv_conf: str, keyword: str) -> list[str]:
