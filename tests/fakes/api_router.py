@@ -57,6 +57,7 @@ from weave_cli.router.networks.status import NetworkStatus
 from weave_cli.router.options import parse_options
 from weave_cli.router.peers.configured_peers import resolve_targets
 from weave_cli.router.peers.peer_contacts import UnreachablePeer
+from weave_cli.router.placements.subsystem import PlacementSubsystem
 from weave_cli.router.reporting import make_report
 from weave_cli.router.store.database import Store
 from weave_cli.router.wire.intro import Features
@@ -208,6 +209,8 @@ class ApiRouter:
         pump = SimpleNamespace(run=self.pump, run_for_caller=self.pump)
         context: Any = SimpleNamespace(
             name=US,
+            uid=self.instance,
+            limit=NetworkLimit(),
             node=self.node,
             store=self.store,
             pump=pump,
@@ -254,6 +257,8 @@ class ApiRouter:
             survey=lambda: asyncio.sleep(0, SubnetSurvey()),
             find_mtu=lambda: None,
         )
+        self.placements = PlacementSubsystem(context, tuple, lambda project, service: False)
+        self.placements.start()
         self.server = ApiServer(self, "127.0.0.1:0", changes=changes)
 
     def meet(self, topology: bytes, *, nickname: str = "host2") -> None:

@@ -69,8 +69,8 @@ def test_firewall_rules(random, tmp_path, monkeypatch):
         for chain in random.choices(_CHAINS, k=30)
     ]
     path = write_mixed(tmp_path / "rules", random, [line.encode() for line in lines], others)
-    run = subprocess.run
-    monkeypatch.setattr(subprocess, "run", lambda _, executable, **options: run(["cat", path], **options))
+    popen = subprocess.Popen
+    monkeypatch.setattr(subprocess, "Popen", lambda _, executable, **options: popen(["cat", path], **options))
 
     listing = iptables.list_rules(iptables.NFT)
     assert len(listing) == len(lines) + len(others)

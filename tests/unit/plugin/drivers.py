@@ -30,6 +30,7 @@ from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.lan_members import LanMembers
 from weave_cli.plugin.network_driver import Admission, NetworkDriver, UnusedDevices
 from weave_cli.plugin.orphans import Cleaner
+from weave_cli.plugin.placements import PlacementKeeper
 from weave_cli.plugin.protocol import Pool
 from weave_cli.plugin.shared_networks import SharedNetworks
 from weave_cli.router_api.aio import AsyncRouterClient
@@ -146,6 +147,7 @@ async def running_drivers(
                     Mock(Cleaner),
                     Mock(SharedNetworks),
                     Mock(RemoteConflicts),
+                    Mock(PlacementKeeper),
                     only_networks=(),
                 ),
                 gateway=Mock(GatewayKeeper, prepare=prepare_gateway),

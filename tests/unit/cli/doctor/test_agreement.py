@@ -18,12 +18,14 @@ import pytest
 
 from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.mesh_reports import WRONG_PASSWORD, absent_host_report, mesh_report, name_of, troubled_report
+from tests.fakes.placements import make_placement
 from tests.unit.cli.doctor.checks.support import CONTAINER, make_context, stub
 from weave_cli.cli.doctor import runner
 from weave_cli.cli.doctor.checks import daemons, devices, gateway
 from weave_cli.cli.doctor.findings import Verdict
 from weave_cli.deploy.host_state import Pending
 from weave_cli.router_api.network_copies import CopyState
+from weave_cli.router_api.placements import HostPlacements, format_host
 from weave_cli.router_api.report import summary
 from weave_cli.router_api.report.devices import DeviceProblemCode
 from weave_cli.router_api.report.host_states import GONE_AFTER_S, HostState, list_hosts
@@ -106,6 +108,7 @@ _MTU = {
 }
 _OVERLAP = {"Network": "a", "Subnet": "10.9.0.0/24", "OtherNetwork": "b", "OtherSubnet": "10.9.0.0/24"}
 _FULL = {"Network": "shop", "Subnet": "10.32.0.0/29", "Free": 0, "Minimum": 0, "IsRefilling": False}
+_PLACED = format_host(HostPlacements((make_placement("db"),)))
 _SAMPLES = [
     Sample("daemons.router", _report(Ready=False)),
     Sample("daemons.changing", _report(IsChanging=True)),
@@ -133,6 +136,7 @@ _SAMPLES = [
         Sample(_DEVICES[code][0], _report(DeviceProblems=[{"Device": "x", "Code": code}]), _DEVICES[code][1])
         for code in DeviceProblemCode
     ),
+    Sample("containers.placed-twice", _report(Placements={name_of(1): _PLACED, name_of(2): _PLACED})),
     Sample("networks.overlap", _report(OverlappingNetworks=[_OVERLAP])),
     Sample("connections.kept-mtu", _router(Mtu=_MTU | {"Wanted": 1300, "Kept": 1400, "KeptBy": []})),
     Sample("connections.kept-mtu", _router(Mtu=_MTU | {"Wanted": 1300, "Kept": 0, "KeptBy": ["host2"]})),

@@ -56,7 +56,7 @@ def check(mocker):
         {"policy": "no"},
         {"status": "exited"},
         {"status": "exited", "policy": "unless-stopped", "error": _NO_PLUGIN},
-        {"mount": {"Type": "bind", "Source": "/", "RW": True}},
+        {"mount": {"Type": "bind", "Source": "/var", "RW": True}},
         {"mount": {"Type": "bind", "Source": "/root/hidden/data", "RW": True}},
     ],
     ids=str,
@@ -77,6 +77,7 @@ def test_a_second_copy_is_a_note_without_a_command(check, case):
         {"mount": {**_VOLUME, "RW": False}},
         {"mount": {"Type": "tmpfs", "Source": "", "RW": True}},
         {"mount": {"Type": "bind", "Source": "/dev/null", "RW": True}},
+        {"mount": {"Type": "bind", "Source": "/", "RW": True}},  # as for a monitoring tool
         {"joined": "shop_default", "shared": "edge"},  # a separate installation
         {"origin": "near"},
         {"origin": "absent"},
