@@ -40,6 +40,7 @@ PARSERS: Final = (
     "forward",
     "internal_dns",
     "mdns",
+    "placements",
 )
 
 

@@ -16,8 +16,10 @@ from tests.unit.formats.messages import MESSAGES
 from tests.unit.formats.networks import SHARED_NETWORKS
 from tests.unit.formats.since_0_7 import SINCE_0_7
 from tests.unit.formats.since_0_8 import SINCE_0_8
+from tests.unit.formats.since_0_12 import SINCE_0_12
 
 FORMATS = {**FILES, **MESSAGES, **LAUNCH, **INQUIRIES, **SHARED_NETWORKS, **SINCE_0_7, **SINCE_0_8}
+FORMATS |= SINCE_0_12
 
 
 def _record(example: Format) -> Any:

@@ -1,0 +1,47 @@
+"""The stored formats and messages that are new in 0.12.0."""
+
+from __future__ import annotations
+
+from tests.unit.formats.format import NOW, ONE, TWO, json_message, router_texts
+from weave_cli.router.placements.channel import Entry, Greeting, Update, decode_update
+from weave_cli.router.placements.subsystem import load_placements, save_placements
+from weave_cli.router_api.placements import CutOff, HostPlacements, PlacedService, Placement, Source, Takeover
+
+_SHARED = Placement(
+    project="shop",
+    networks=("shop", "edge"),
+    services=(
+        PlacedService(
+            name="db", is_here=True, data=("5d41402a",), is_replica=False, is_on_weave=True, restored="a1"
+        ),
+        PlacedService(name="api", is_here=True, is_replica=True, is_on_weave=False),
+    ),
+    is_declared=True,
+    takeovers=(Takeover(id="b2", host="7a:00:00:00:00:03", service="postgres", successor="db"),),
+    settled=("a1",),
+)
+_OWN = _SHARED._replace(
+    services=(*_SHARED.services, PlacedService(name="web", is_here=False)),
+    source=Source(
+        directory="/srv/shop",
+        files=("/srv/shop/compose.yaml", "/srv/shop/compose.override.yaml"),
+        env_files=("/srv/shop/.env",),
+        outline="7d793037",
+        guards=("shop_default",),
+    ),
+)
+_CUT_OFFS = (CutOff(id="c3", project="blog", service="wiki", host="7a:00:00:00:00:02", networks=("lan",)),)
+_ENTRIES = {ONE: Entry(version=int(NOW), host=HostPlacements(placements=(_SHARED,), cut_offs=_CUT_OFFS))}
+
+SINCE_0_12 = {
+    "stored placements": router_texts(
+        (HostPlacements(placements=(_OWN,), cut_offs=_CUT_OFFS), _ENTRIES),
+        lambda store, value: save_placements(store, *value),
+        load_placements,
+    ),
+    "placements": json_message(
+        Update(entries=_ENTRIES, greeting=Greeting(sender=TWO, is_informed=True), digest={ONE: int(NOW)}),
+        lambda update: update.encode(NOW),
+        decode_update,
+    ),
+}
