@@ -1,6 +1,8 @@
 """What the subsystems bring to the router, and in which order. Peers and clients can see that order."""
 
+from tests.fakes.placements import make_placement
 from tests.unit.router.assembled.hosts import eventually
+from tests.unit.router.assembled.test_placements import place
 
 
 async def test_channels_are_opened_in_a_fixed_order(mesh):
@@ -9,7 +11,8 @@ async def test_channels_are_opened_in_a_fixed_order(mesh):
         *("topology", "rejections", "witness", "members", "name-conflicts"),
         *("merging", "IPallocation", "leases", "founding"),
         *("nameserver", "nameserver6", "containers", "discovery"),
-        *("ipv6", "mtu", "network-hosts", "networks", "mac-withdrawals", "weave-inquiry", "whereabouts"),
+        *("ipv6", "mtu", "network-hosts", "networks", "mac-withdrawals", "placements"),
+        *("weave-inquiry", "whereabouts"),
     ]
 
 
@@ -18,7 +21,8 @@ async def test_router_only_relays_the_channels_of_subsystems_that_are_off(mesh):
     await host.start("--no-dns", "--ipalloc-range=")
     assert list(host.router._context.node._channels._gossipers) == [
         *("topology", "rejections", "witness", "name-conflicts"),
-        *("ipv6", "mtu", "network-hosts", "networks", "mac-withdrawals", "weave-inquiry", "whereabouts"),
+        *("ipv6", "mtu", "network-hosts", "networks", "mac-withdrawals", "placements"),
+        *("weave-inquiry", "whereabouts"),
     ]
 
 
@@ -28,6 +32,7 @@ async def test_timers_run_in_a_fixed_order(mesh):
         "MeshNode",
         *("Founding", "Merging", "Allocator", "Leases"),
         *("NameRegistry", "RecordReplicator"),
+        "PlacementSubsystem",
         *("PeerContacts", "PeerFinder"),
     ]
 
@@ -35,6 +40,7 @@ async def test_timers_run_in_a_fixed_order(mesh):
 async def test_keys_of_the_report_keep_their_order(mesh):
     (host,) = await mesh.launch(1, "--only-networks=shop", is_encrypted=True)
     await host.call("POST", "/expose/10.32.9.1/24")
+    await place(host, make_placement("db"))
     await eventually(lambda: "Mtu" in host.report()["Router"])
     host.set_writable(False)
     host.router._context.store.save_text("key", "value")
@@ -42,6 +48,6 @@ async def test_keys_of_the_report_keep_their_order(mesh):
     report = host.report()
     assert list(report) == [
         *("Ready", "Version", "VersionCheck", "Router"),
-        *("IPAM", "DNS", "Exposures", "OnlyNetworks", "Storage"),
+        *("IPAM", "DNS", "Exposures", "OnlyNetworks", "Placements", "Storage"),
     ]
     assert list(report["Router"])[-3:] == ["Mtu", "Members", "IsAdmitted"]
