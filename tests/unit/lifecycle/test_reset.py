@@ -17,7 +17,7 @@ from tests.fakes.router_http import CannedRouterApi, serving
 from tests.unit.lifecycle.plans import apply, dry_run, plan_reset
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import DockerError, RouterError
-from weave_cli.base.names import COMPONENT_LABEL, LABEL
+from weave_cli.base.names import COMPONENT_LABEL, GUARD_LABEL, LABEL
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.deploy import own_containers
 from weave_cli.deploy.own_containers import NameInUseError
@@ -324,3 +324,19 @@ def test_hanging_docker_uses_up_the_time_limit(engine: FakeEngine, monkeypatch: 
     with pytest.raises(DockerError, match="did not answer"):
         DockerRetry(engine.client, FakeReporter(), limit_s=0.05).run(fail)
     assert len(pings) == 2
+
+
+@pytest.mark.parametrize("keep_config", [False, True])
+def test_reset_removes_the_guards_of_placed_projects_with_the_configuration(
+    engine: FakeEngine, settings: Settings, keep_config: bool
+) -> None:
+    engine.add_ours("weave")
+    engine.add_network("blog_default", "bridge")
+    for name in ("shop_default", "placed-here"):
+        engine.add_network_row(name, "null", labels={GUARD_LABEL: "shop"})
+        engine.volumes.add(name)
+    engine.volume_details["placed-here"] = {"Labels": {GUARD_LABEL: "shop"}}
+    apply(plan_reset, engine, settings, force=False, keep_config=keep_config)
+    networks = {network.name for network in engine.networks.values()}
+    assert networks == {"blog_default", *(("shop_default", "placed-here") if keep_config else ())}
+    assert engine.volumes == {"shop_default", *(("placed-here",) if keep_config else ())}
