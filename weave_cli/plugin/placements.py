@@ -40,8 +40,8 @@ log = logging.getLogger(__name__)
 
 _RETRY_S: Final = 2.0
 _MAX_RETRY_S: Final = 30.0
-#: Together, these three stay within the deadline of Docker's call.
-_ROUTER_LIMIT_S: Final = 1.0
+#: Docker's call has 10 s. The restarter repeats a start that has run into one of these limits.
+_ROUTER_LIMIT_S: Final = 3.0
 _HOSTS_LIMIT_S: Final = 5.0
 _DOCKER_LIMIT_S: Final = 3.0
 _UNKNOWN: Final = LocalPlacements("", HostPlacements(), (), is_informed=True, revision="")
@@ -55,7 +55,9 @@ class PlacementKeeper:
         self._router = router
         self._only_networks = only_networks
         self._state = _UNKNOWN
+        self._is_watching = False
         self._lacks_guards = False
+        self._leaving: set[str] = set()
         self._wake = asyncio.Event()
         self._reconnect_now = asyncio.Event()
 
@@ -66,7 +68,8 @@ class PlacementKeeper:
 
         key: that of an isolated network, otherwise empty. container_name: empty before Docker 29.
         """
-        await self._refresh()
+        if not self._is_watching:  # the router may have just started
+            await self._refresh()
         if not (names := _select(self._state.networks, key)):
             return
         await self._wait_for_hosts(names)
@@ -112,30 +115,35 @@ class PlacementKeeper:
             self._reconnect_now.clear()
             try:
                 while True:
-                    self._set_state(await self._router.send(read_local(self._state.revision)))
+                    revision = self._state.revision if self._is_watching else ""
+                    self._set_state(await self._router.send(read_local(revision)))
+                    self._is_watching = True
             except RouterError as error:
                 log.debug("cannot read the placements yet: %s", error)
+            finally:
+                self._is_watching = False
             await wait_for_event(self._reconnect_now, _RETRY_S)
 
     async def run(self) -> None:
         """Cut off old copies and create missing guards after each change, forever."""
         backoff = Backoff(_RETRY_S, _MAX_RETRY_S)
-        while True:
-            self._wake.clear()
-            if await self._enforce():
-                backoff.reset()
-                await self._wake.wait()
-            else:
-                await wait_for_event(self._wake, backoff.take())
+        async with asyncio.TaskGroup() as tasks:
+            while True:
+                self._wake.clear()
+                if await self._enforce(tasks):
+                    backoff.reset()
+                    await self._wake.wait()
+                else:
+                    await wait_for_event(self._wake, backoff.take())
 
-    async def _enforce(self) -> bool:
+    async def _enforce(self, tasks: asyncio.TaskGroup) -> bool:
         """Returns False if it has to be repeated. One busy container does not delay the others."""
         if not any(self._state.own):
             return True
         await self._refresh()  # the event may be from `weave place --undo`
         own = self._state.own
         results = await asyncio.gather(
-            *(self._docker.call(_cut_off, cut, self._only_networks) for cut in own.cut_offs),
+            *(self._cut_off(cut, tasks) for cut in own.cut_offs),
             *(self._docker.call(ensure_guards, each.project, each.source.guards) for each in own.placements),
             return_exceptions=True,
         )
@@ -147,10 +155,30 @@ class PlacementKeeper:
             log.info("cannot enforce the placements yet: %s", error)
         return not errors
 
+    async def _cut_off(self, cut: CutOff, tasks: asyncio.TaskGroup) -> None:
+        for row, names in await self._docker.call(_list_old_copies, cut, self._only_networks):
+            if row["Id"] not in self._leaving:
+                self._leaving.add(row["Id"])
+                tasks.create_task(self._leave(row, names))
+
+    async def _leave(self, row: ContainerRow, names: set[str]) -> None:
+        try:
+            await self._docker.call(leave_networks, row, names)
+            log.warning("cut off container %s, because another host has taken it over", read_row_name(row))
+        except DockerError as error:
+            log.info("cannot cut off container %s yet: %s", read_row_name(row), error)
+            await asyncio.sleep(_RETRY_S)
+            self._wake.set()
+        finally:
+            self._leaving.discard(row["Id"])
+
     async def _refresh(self) -> None:
-        """The watch may lag behind a router that has just started. Without a router, the last state holds."""
+        """Without a router, the last state holds."""
+        before = self._state
         with suppress(RouterError):
-            self._set_state(await self._router.send(read_local(), timeout_s=_ROUTER_LIMIT_S))
+            state = await self._router.send(read_local(), timeout_s=_ROUTER_LIMIT_S)
+            if self._state is before:  # otherwise the watch may have got a newer one
+                self._set_state(state)
 
     def _set_state(self, state: LocalPlacements) -> None:
         if state.own != self._state.own:
@@ -199,12 +227,16 @@ def _is_old_copy(row: ContainerRow, cut: CutOff) -> bool:
     )
 
 
-def _cut_off(client: Docker, cut: CutOff, only_networks: Sequence[str]) -> None:
+def _list_old_copies(
+    client: Docker, cut: CutOff, only_networks: Sequence[str]
+) -> list[tuple[ContainerRow, set[str]]]:
+    """Return each with the networks that it has to leave."""
+    copies = []
     labels = [f"{PROJECT_LABEL}={cut.project}", f"{SERVICE_LABEL}={cut.service}"]
     for row in list_container_rows(client, all=True, filters={"label": labels}):
         names = read_networks(row).keys() - {"none", "host"}
         if only_networks:
             names &= set(only_networks)
         if names and _is_old_copy(row, cut):
-            leave_networks(client, row, names)
-            log.warning("cut off container %s, because another host has taken it over", read_row_name(row))
+            copies.append((row, names))
+    return copies

@@ -305,10 +305,10 @@ class Router:
         if self.members:
             self.members.settle()
         self._ipam.before_commit()
+        self.placements.settle()  # before the peers, which take up the messages that it queues
         self._peers.settle()
         if self._dns and self._allocator:
             self._dns.services.drop_removed_hosts(self._allocator.ring.owners)
-        self.placements.settle()
         try:
             self._context.store.commit()
         except StoreError:

@@ -8,7 +8,6 @@ from __future__ import annotations
 import json
 from contextlib import suppress
 from importlib import import_module
-from pathlib import Path
 
 import pytest
 
@@ -20,9 +19,8 @@ from weave_cli.net.network_definition import fingerprint
 from weave_cli.router.datapath.overlay.interface import VxlanMode
 from weave_cli.router_api.report.host_states import HostState
 
-RECORDED = {release: load(f"weave-{release}") for release in ("0.6.0", "0.7.0", "0.10.3")}
-#: Only the formats that are new in this release.
-RECORDED["0.12.0"] = json.loads(Path(__file__).with_name("weave-0.12.0.json").read_text())
+RECORDED = {release: load(f"weave-{release}") for release in ("0.6.0", "0.7.0", "0.10.3", "0.12.0")}
+#: The samples of 0.12.0 are only those of its new formats.
 SAMPLES = RECORDED["0.10.3"] | RECORDED["0.12.0"]
 #: It held names in /run for the duration of one upgrade, from routers that did not store them.
 del RECORDED["0.6.0"]["names.json"]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import os
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from enum import Enum, auto
 from functools import cache
@@ -65,6 +65,7 @@ class ProjectData:
         self._docker = docker
         self._own_files = project.list_own_files()
         self._read_directory = cache(self._classify)
+        self._list_image_volumes = cache(self._inspect_volumes)
         self.mounts = map_mounts(project.config)
         #: For each service, digests that identify its data on all hosts.
         self.keys: Mapping[str, tuple[str, ...]] = {
@@ -114,15 +115,18 @@ class ProjectData:
         mounts = service.get("volumes", ())
         if any(mount["type"] == "volume" and "source" not in mount for mount in mounts):
             return True
-        image = None
-        with suppress(DockerError):  # the service may have no image yet
-            image = inspect_image(self._docker, service.get("image") or "?")
         targets = {
             *(mount["target"] for mount in mounts),
             *(t.partition(":")[0] for t in service.get("tmpfs", ())),
         }
-        paths = ((image or {}).get("Config") or {}).get("Volumes") or ()
+        paths = self._list_image_volumes(service["image"]) if "image" in service else ()
         return bool({*map(os.path.normpath, paths)} - {*map(os.path.normpath, targets)})
+
+    def _inspect_volumes(self, name: str) -> Collection[str]:
+        image = None
+        with suppress(DockerError):  # this host may not have it yet
+            image = inspect_image(self._docker, name)
+        return ((image or {}).get("Config") or {}).get("Volumes") or ()
 
     def _classify(self, directory: str) -> Content:
         errors: list[OSError] = []

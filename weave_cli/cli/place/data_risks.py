@@ -85,10 +85,10 @@ class DataRisks:
 
     def _check_sharing(self, name: str, other: str) -> Iterator[str]:
         change, data = self._change, self._data
-        were_apart = change.was_here(name) and change.was_here(other) is False
         for first, second in product(data.mounts[name], data.mounts[other]):
             common = first.find_common(second)
             if common and not data.is_settings(common):
+                were_apart = change.was_here(name) and change.was_here(other) is False
                 pairs = ((change.find_last(name), first), (change.find_last(other), second))
                 if not (were_apart and all(not s or data.make_key(m.source) in s.data for s, m in pairs)):
                     yield f"{name} shares {_shorten(common)} with {other}, which would run elsewhere"

@@ -147,12 +147,13 @@ class Override(NamedTuple):
 
     def _plan_dependencies(self, name: str, service: Config) -> _Settings:
         """`docker compose -p NAME start` fails on a dependency that has no container on this host."""
-        services = self.config["services"]
+        dependencies, links = service.get("depends_on", {}), service.get("links", [])
         candidates = list_services(self.config) if self._is_here(name) else self.config["jobs"]
         away = {
-            each for each in candidates if not (self._is_here(each) or "provider" in services.get(each, ()))
+            other
+            for other in dependencies.keys() & candidates.keys()
+            if not (self._is_here(other) or "provider" in candidates[other])
         }
-        dependencies, links = service.get("depends_on", {}), service.get("links", [])
         kept: _Settings = {
             "depends_on": {other: values for other, values in dependencies.items() if other not in away},
             "links": [link for link in links if link.partition(":")[0] not in away],

@@ -20,7 +20,12 @@ def restrict(host: HostPlacements, listed: Collection[str]) -> HostPlacements:
         for placement in host.placements
         if not listed or select(placement.networks)
     )
-    return HostPlacements(tuple(placements), host.cut_offs)
+    cut_offs = (
+        cut._replace(networks=select(cut.networks))
+        for cut in host.cut_offs
+        if not listed or select(cut.networks)
+    )
+    return HostPlacements(tuple(placements), tuple(cut_offs))
 
 
 def list_new_cut_offs(
