@@ -26,9 +26,11 @@ from weave_cli.engine.networks import leave_networks
 from weave_cli.engine.placement_guards import ensure_guards
 from weave_cli.engine.restarts.failed_starts import AWAITS_PLACEMENTS
 from weave_cli.net.network_limit import list_keys
+from weave_cli.plugin.server import pausing_deadline
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.discovery import SERVICE_LABEL
 from weave_cli.router_api.placements import (
+    PATIENCE_S,
     CutOff,
     HostPlacements,
     LocalPlacements,
@@ -40,9 +42,8 @@ log = logging.getLogger(__name__)
 
 _RETRY_S: Final = 2.0
 _MAX_RETRY_S: Final = 30.0
-#: Docker's call has 10 s. The restarter repeats a start that has run into one of these limits.
+#: Together, these stay within the deadline of Docker's call.
 _ROUTER_LIMIT_S: Final = 3.0
-_HOSTS_LIMIT_S: Final = 5.0
 _DOCKER_LIMIT_S: Final = 3.0
 _UNKNOWN: Final = LocalPlacements("", HostPlacements(), (), is_informed=True, revision="")
 
@@ -85,15 +86,17 @@ class PlacementKeeper:
             raise UsageError(f"{AWAITS_PLACEMENTS}, because another host has taken over a service")
 
     async def _wait_for_hosts(self, names: set[str]) -> None:
-        """After a boot, a service with data must not start before this host has heard of any takeover."""
+        """After a boot, a service with data should not start before this host has heard of any takeover.
+
+        The start waits rather than fails, because nothing would repeat that of a new container.
+        """
         placements = (each for each in self._state.own.placements if not names.isdisjoint(each.networks))
-        if any(service.data for placement in placements for service in placement.here.values()):
-            try:
-                async with asyncio.timeout(_HOSTS_LIMIT_S):
+        has_data = any(service.data for placement in placements for service in placement.here.values())
+        if has_data and not self._state.is_informed:
+            with pausing_deadline(), suppress(RouterError, TimeoutError):
+                async with asyncio.timeout(PATIENCE_S + 1):
                     while not self._state.is_informed:
                         self._set_state(await self._router.send(read_local(self._state.revision)))
-            except (RouterError, TimeoutError):
-                raise UsageError(f"{AWAITS_PLACEMENTS}: try again in a few seconds") from None
 
     # Upkeep
 

@@ -14,8 +14,9 @@ import asyncio
 import json
 import logging
 import re
-from collections.abc import Awaitable, Callable, Mapping
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from http import HTTPStatus
 from typing import Any, Final
 
@@ -47,6 +48,19 @@ _DRAIN_LIMIT_S: Final = 5.0
 _POLL_S: Final = 0.01
 #: aiohttp waits twice this long before it cancels the calls in progress.
 _SHUTDOWN_LIMIT_S: Final = 0.5
+_deadline: ContextVar[asyncio.Timeout] = ContextVar("deadline")
+
+
+@contextmanager
+def pausing_deadline() -> Iterator[None]:
+    """Do not count the block's time against the call's deadline. The block needs a limit of its own."""
+    deadline, now = _deadline.get(), asyncio.get_running_loop().time
+    remaining_s = (deadline.when() or 0) - now()
+    deadline.reschedule(None)
+    try:
+        yield
+    finally:
+        deadline.reschedule(now() + remaining_s)
 
 
 def always(reply: dict[str, Any]) -> CallHandler:
@@ -169,7 +183,8 @@ class DriverServer:
         if not self._handshake.admit(name, request.headers.get("Accept", ""), now):
             return _failure(name, f"{IS_STOPPING}: try again when it runs")
         try:
-            async with asyncio.timeout(self._deadline_s):
+            async with asyncio.timeout(self._deadline_s) as deadline:
+                _deadline.set(deadline)
                 return await _run(name, call, request)
         except TimeoutError:
             return _failure(name, f"the weave plugin timed out after {self._deadline_s:.0f} s")

@@ -17,6 +17,9 @@ from weave_cli.router_api import responses
 from weave_cli.router_api.endpoints import Call, make_path
 
 NAME: Final = re.compile(r"[\w.-]{1,255}", re.ASCII)
+#: How long a router that has just started waits for news of a takeover. A host behind NAT finds a server that
+#: has returned within 11 s (MAX_URGENT_INTERVAL_S).
+PATIENCE_S: Final = 12.0
 _PEER: Final = re.compile(r"[0-9a-f]{2}(:[0-9a-f]{2}){5}")
 
 

@@ -114,5 +114,5 @@ def diagnose(host: LabHost) -> dict[str, str]:
     return {
         finding["code"]: finding["verdict"]
         for finding in findings
-        if re.search("copy|project|place|taken", finding["code"])
+        if re.search("copy|project|place|taken|lost-network", finding["code"])
     }

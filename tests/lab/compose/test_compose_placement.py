@@ -96,7 +96,7 @@ def test_web_keeps_its_database(pair: Pair) -> None:
         "the guard has replaced the old bridge",
     )
     copy(far, near, ".")
-    assert "it has data, and is on host2" in refuse(near, "weave place web db")
+    assert "With --force, db also stays on host2" in refuse(near, "weave place web db")
     assert "+    deploy:" in run(near, "weave place --dry-run web")
     run(near, "weave place --no-guard web")
     for command in (UP, *_USUAL_COMMANDS):
@@ -224,6 +224,7 @@ def test_internal_network_on_a_host_with_only_networks(spare_pair: Pair) -> None
         write(host, "compose.yaml", _INTERNAL_PROJECT)
     run(far, f"chown -R 1000 . $DOCKER_CONFIG && chmod 640 compose.yaml && {_AS_USER} weave place db && {UP}")
     assert run(far, f"stat -c %u:%a {OVERRIDE}") == "1000:640"
+    assert "placement-not-applied" not in far.sh(f"{_AS_USER} weave doctor -o json", timeout=120).stdout
     store(far, "original")
     assert far.sh("docker exec placement-db-1 ping -c1 -W1 $HOST2").status != 0
 
@@ -247,7 +248,7 @@ def test_internal_network_on_a_host_with_only_networks(spare_pair: Pair) -> None
 
 
 def test_a_project_with_its_own_settings_keeps_them(pair: Pair) -> None:
-    host, _ = pair
+    _, host = pair  # the oldest Compose is the strictest
     for name, text in _VARIED_FILES.items():
         write(host, name, text)
     run(
@@ -263,6 +264,7 @@ def test_a_project_with_its_own_settings_keeps_them(pair: Pair) -> None:
 
     assert place("web queue") == ["queue@store", "web@front", "web@front"]
     run(host, "test -e docker-compose.override.yml")
+    run(host, "docker compose run --rm -T worker true")  # it is off, but has only settings
     write(host, "compose.override.yml", _OWN_OVERRIDE)  # it hides the placement
     assert place("worker tool") == ["tool@store", *["worker@store"] * 3]
     run(host, "test ! -e docker-compose.override.yml")

@@ -55,14 +55,14 @@ def place(compose: Compose, named: Set[str] | None, *, force: bool, dry_run: boo
     risks = list(dict.fromkeys(_list_risks(survey, change, networks, here)))
     if risks and not force:
         message = "".join(f"\n  {escape_line(risk)}" for risk in risks)
-        hint = MOVE_HINT + "".join(f"\nWith --force, {text}." for text in _list_takeovers(change, here))
+        hint = MOVE_HINT + "".join(f"\nWith --force, {text}." for text in _describe_force(change, here))
         raise UsageError(f"this placement could cost data:{message}", hint=hint, code=Code.DATA_AT_RISK)
     placement = _build_placement(survey, change, networks, here, force=force)
     override = _plan_override(survey, placement, networks, survey.shared)
     edits = _list_edits(survey, override)
     _try_out(survey, override)
-    takeovers = _list_takeovers(change, here) if force else ()
-    for warning in (*risks, *takeovers, *_list_warnings(survey, networks, here)):
+    effects = _describe_force(change, here) if force else ()
+    for warning in (*risks, *effects, *_list_warnings(survey, networks, here)):
         get_output().notice(f"WARNING: {escape_line(warning)}.")
     if not dry_run:
         edits = _apply(survey, override, edits)
@@ -93,10 +93,15 @@ def _list_risks(survey: Survey, change: Change, networks: Sequence[Network], her
     yield from DataRisks(change, survey.data, survey.containers).list_risks(here)
 
 
-def _list_takeovers(change: Change, here: Set[str]) -> Iterator[str]:
+def _describe_force(change: Change, here: Set[str]) -> Iterator[str]:
+    """Say what `--force` does to the copies on other hosts, which depends on whether those are up."""
     for name in sorted(here):
         if hosts := change.others.name([victim.peer for victim in change.list_victims(name)]):
             yield f"this host takes {name} over, and the copy on {', '.join(hosts)} gets cut off"
+        elif change.has_data(name) and change.is_arriving(name):
+            holders = (each for each in change.list_holders(name) if not change.others.is_superseded(each))
+            if hosts := change.others.name({each.peer for each in holders} - change.list_declared(name)):
+                yield f"{name} also stays on {', '.join(hosts)}, as a replica with separate data"
 
 
 def _list_warnings(survey: Survey, networks: Sequence[Network], here: Set[str]) -> Iterator[str]:
@@ -104,6 +109,12 @@ def _list_warnings(survey: Survey, networks: Sequence[Network], here: Set[str]) 
     project = survey.project
     for name in project.layout.list_ignored():
         yield f"Compose ignores {name}, because it reads only one override"
+    layout = project.layout
+    if layout.own_env == layout.env.raw_text != layout.render_env():
+        yield (
+            f"the placement is in {layout.override.name}, which Compose finds only through {layout.env.name}."
+            " From other directories, give it all files with -f"
+        )
     zones = survey.map_zones(networks, survey.shared)
     for name in sorted(here):
         joined = zones.keys() & project.services[name].get("networks", ())
@@ -168,7 +179,9 @@ def _plan_override(
             name: plan_names(name, project.services, () if name in away else away, zones, survey.resolver)
             for name in project.services
         },
-        with_data={name for name, mounts in survey.data.mounts.items() if mounts},
+        with_data={
+            name for name, mounts in survey.data.mounts.items() if mounts and survey.change.has_data(name)
+        },
     )
 
 

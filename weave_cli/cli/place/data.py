@@ -23,6 +23,8 @@ from weave_cli.engine.lookup import inspect_image
 
 #: Git cannot track an empty directory, so projects put such a file into one that is meant for data.
 _PLACEHOLDER: Final = re.compile(r"\.(git)?keep|\.gitignore|\.placeholder|\.empty|readme(\.\w+)?", re.I)
+#: A submodule's link to its repository, and env files, which each host has anyway.
+_NO_DATA: Final = re.compile(r"\.git|.*\.env")
 
 
 class Content(Enum):
@@ -130,15 +132,26 @@ class ProjectData:
 
     def _classify(self, directory: str) -> Content:
         errors: list[OSError] = []
-        content = Content.EMPTY
+        content, has_empty_files = Content.EMPTY, False
         for parent, directories, files in os.walk(os.path.realpath(directory), onerror=errors.append):
             directories[:] = [name for name in directories if name != ".git"]
             for name in files:
-                if (path := os.path.join(parent, name)) in self._own_files or name == ".git":
+                if (path := os.path.join(parent, name)) in self._own_files or _NO_DATA.fullmatch(name):
                     continue
-                if not self._project.git.is_unchanged(path):
+                if self._project.git.is_unchanged(path):
+                    content = content if _PLACEHOLDER.fullmatch(name) else Content.SETTINGS
+                elif _is_empty(path):
+                    has_empty_files = True
+                else:
                     return Content.DATA
-                if not _PLACEHOLDER.fullmatch(name):
-                    content = Content.SETTINGS
+        # Among settings, they are what Docker has created as the targets of other mounts.
+        if has_empty_files and content is Content.EMPTY:
+            return Content.DATA
         # Only a database's own user may be able to read its directory.
         return content if all(isinstance(error, FileNotFoundError) for error in errors) else Content.DATA
+
+
+def _is_empty(path: str) -> bool:
+    with suppress(OSError):
+        return os.lstat(path).st_size == 0
+    return False

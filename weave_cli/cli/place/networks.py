@@ -65,10 +65,10 @@ def list_networks(
     for key, network in config["networks"].items():
         name, derived = network["name"], derive_name(config["name"], key)
         if not network.get("external"):
-            is_named = name != f"{config['name']}_{key}" and _is_usable(name) and derived not in shared
-            yield Network(
-                key, name if is_named or _find_mention(config, name, "network") else derived, network
-            )
+            is_named = name != f"{config['name']}_{key}" and _is_usable(name)
+            keeps_name = is_named or _find_mention(config, name, "network") is not None
+            # Another name would cut the hosts off from each other until the last one is placed again.
+            yield Network(key, name if keeps_name and derived not in shared else derived, network)
         elif not base["networks"].get(key, network).get("external") and name in shared:
             yield Network(key, derived if is_copy else name, network)
 
@@ -76,6 +76,14 @@ def list_networks(
 def select_shared(config: Config, networks: Iterable[Network], here: Set[str]) -> Iterator[Network]:
     """Leave out the networks that weave cannot replace. Raises ProjectError if one must span hosts."""
     for network in networks:
+        former = network.config["name"]
+        if former != network.name and not network.config.get("external"):
+            if user := _find_mention(config, former, "network"):
+                raise ProjectError(
+                    f"a setting of service {user} names network {former}, which is now {network.name}",
+                    hint=f"Write {network.name} in that setting. Or stop the project on all hosts, run"
+                    f" 'weave network rm {network.name}', and place it again.",
+                )
         if network.is_selected or not (settings := list(_list_unsupported(network, config))):
             yield network
         elif network.config.get("driver", "bridge") in _ISOLATED_DRIVERS:

@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from weave_cli.base.names import PLACEMENT_LABEL
-from weave_cli.cli.place.compose import Config, ProjectError, count_replicas, list_services
+from weave_cli.cli.place.compose import Config, ProjectError, count_replicas, list_partners, list_services
 from weave_cli.cli.place.networks import Network, derive_name
 from weave_cli.cli.place.sections import OWN_KEY
 from weave_cli.cli.place.yaml_edits import Changes, Document
@@ -27,6 +27,7 @@ _STAND_IN: Final = "weave-place"
 #: With this in a name, a renamed or copied project finds no network, and so cannot join the original.
 _PROJECT_VARIABLE: Final = "${COMPOSE_PROJECT_NAME}"
 _RESOURCES: Final = ("jobs", "networks", "volumes", "secrets", "configs", "models")
+_SHARING_KEYS: Final = ("network_mode", "ipc", "pid", "volumes_from")
 #: By key of a service: its new value, or None to remove it. These replace the project's values.
 _Settings = dict[str, Any]
 _MERGED: Final = ("labels", "deploy", "build", "triggers", "scale")
@@ -103,13 +104,16 @@ class Override(NamedTuple):
         return name in self.placement.here
 
     def _uses_marker(self, name: str) -> bool:
-        return name in self.with_data and not self._is_here(name)
+        """Compose 2 fails on a service whose partner has no container, even if it has none itself."""
+        services = list_services(self.config)
+        partners = (other for other in list_partners(services[name]) if other in services)
+        return not self._is_here(name) and (name in self.with_data or not all(map(self._is_here, partners)))
 
     def _plan(self, name: str) -> _Settings:
         service, is_job = list_services(self.config)[name], name in self.config["jobs"]
         settings = {} if is_job else self._plan_replicas(name, service)
         if self._uses_marker(name):
-            settings |= self._plan_marker() | ({"network_mode": None} if "network_mode" in service else {})
+            settings |= self._plan_marker() | dict.fromkeys(key for key in _SHARING_KEYS if key in service)
         else:
             if joined := service.get("networks"):
                 settings["networks"] = {self._rename(key): values for key, values in joined.items()}
@@ -216,7 +220,7 @@ class Override(NamedTuple):
         placed = list_services(result)
         for name, service in list_services(self.config).items():
             if name in self.config["services"] or self._is_here(name):
-                # Compose derives a dependency from `network_mode`, which the marker replaces.
+                # Compose derives dependencies from the sharing keys, which the marker replaces.
                 derived = {"depends_on"} if self._uses_marker(name) else set()
                 keys = _compare(service, self._plan(name), placed.get(name, {}))
                 yield from (f"{key} of service {name}" for key in keys if key not in derived)

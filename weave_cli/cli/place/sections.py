@@ -24,7 +24,7 @@ _HEAD_PATTERN: Final = re.compile(
     re.M,
 )
 _TAIL_PATTERN: Final = re.compile(rf"^{_TAIL} (\S+) on host .* \((\S+)\)\. Checksum: (\w+)", re.M)
-_FIRST_CONTENT: Final = re.compile(r"^(?!\s*(?:#|$)).", re.M)
+_FIRST_CONTENT: Final = re.compile(r"(?:^|(?<=[\r\n]))(?![ \t]*(?:[#\r\n]|\Z)).")
 
 
 class Sections(NamedTuple):

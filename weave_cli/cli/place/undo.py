@@ -75,10 +75,13 @@ def _release_networks(survey: Survey, networks: Sequence[Network]) -> None:
     placements += (each for each in survey.local.own.placements if each != survey.last)
     needed = {name for placement in placements for name in placement.networks}
     names = [each.name for each in networks if each.name in survey.shared and each.name not in needed]
+    commands = [f"weave network rm {quote_argument(name)}" for name in names]
     if survey.others.list_users():
+        if names:  # the other hosts have containers, or had them a moment ago, but no placement
+            get_output().notice(f"When no host uses the project's networks, run: {' && '.join(commands)}")
         return
     if survey.containers:
-        removals = "".join(f"weave network rm {quote_argument(name)} && " for name in names)
+        removals = "".join(f"{command} && " for command in commands)
         stop = "docker compose stop && " * bool(names)
         get_output().notice(
             f"To move the containers to local networks, run: {stop}{removals}docker compose up -d"

@@ -25,6 +25,7 @@ from weave_cli.router.placements.channel import (
 from weave_cli.router.placements.takeovers import list_new_cut_offs, restrict
 from weave_cli.router.store.database import Store
 from weave_cli.router_api.placements import (
+    PATIENCE_S,
     HostPlacements,
     LocalPlacements,
     Placement,
@@ -37,8 +38,6 @@ log = logging.getLogger(__name__)
 
 _OWN_KEY: Final = "own placements"
 _MESH_KEY: Final = "placements"
-#: A host behind NAT finds a server that has returned within 11 s (MAX_URGENT_INTERVAL_S).
-PATIENCE_S: Final = 12.0
 
 
 class PlacementSubsystem(Subsystem):

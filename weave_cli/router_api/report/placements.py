@@ -35,6 +35,12 @@ def read_placements(report: Report) -> dict[str, HostPlacements]:
     return parse_hosts(report.get("Placements", {}))
 
 
+def list_cut_off(report: Report) -> set[tuple[str, str]]:
+    """Return the project and the name of each service that this host has cut off."""
+    own = read_placements(report).get(report["Router"]["Name"], HostPlacements())
+    return {(cut.project, cut.service) for cut in own.cut_offs}
+
+
 def map_nicknames(report: Report) -> dict[str, str]:
     router = report["Router"]
     peers = (*router.get("UnreachablePeers", ()), *router["Peers"])

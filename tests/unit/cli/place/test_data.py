@@ -105,6 +105,12 @@ def test_unchanged_files_of_a_submodule_are_no_data(repository):
     assert not read_data({}).has_data(str(repository / "conf"))
 
 
+def test_env_files_and_mount_targets_among_settings_are_no_data(repository):
+    commit({"conf/a.conf": "a"})
+    write({"conf/app.env": "A=1", "conf/target.json": ""})
+    assert read_data({}).is_settings(str(repository / "conf"))
+
+
 def test_without_git_every_file_is_data(directory):
     write({"d/a.conf": ""})
     (directory / "empty").mkdir()

@@ -68,6 +68,13 @@ def select(settings, here=("web",), **web):
     return list(select_shared(config, [Network("front", "shop-front", {**_UNNAMED, **settings})], set(here)))
 
 
+def test_a_network_that_the_hosts_share_keeps_its_name_and_a_setting_with_another_is_refused():
+    web = {"labels": {"traefik.docker.network": "shop_front"}}
+    assert list_names(_UNNAMED, web, shared=["shop-front"]) == ["shop-front"]
+    with pytest.raises(UsageError, match="service web names network shop_front, which is now shop-front"):
+        select({}, **web)
+
+
 @pytest.mark.parametrize(
     "settings",
     [

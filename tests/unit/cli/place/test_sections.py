@@ -74,6 +74,8 @@ def test_an_edited_placement_is_refused(old, new):
         split("file", place(_OWN).replace(old, new))
 
 
-@pytest.mark.parametrize(("text", "expected"), [("", False), ("# a\r\n\r\n  # b", False), ("\n a: 1", True)])
+@pytest.mark.parametrize(
+    ("text", "expected"), [("", False), ("# a\r\n\r\n  # b", False), ("\n a: 1", True), ("# a\rb: 1", True)]
+)
 def test_comments_are_no_content(text, expected):
     assert has_content(text) == expected

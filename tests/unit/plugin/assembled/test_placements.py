@@ -227,9 +227,9 @@ def test_after_a_boot_only_a_project_with_data_waits_for_an_absent_host(host, pe
     host.stop_router()
     host.start_router()
     run(host, "web", "blog", project="blog")
-    with pytest.raises(RefusedError, match=AWAITS_PLACEMENTS):
-        host.docker.start("db")
-    host.wait(15)
+    began = host.loop.time()
+    host.docker.start("db")  # it must not fail, although it waits for longer than a call may take
+    assert 10 < host.loop.time() - began < 14
     assert list_running(host) == ["db", "web"]
 
 

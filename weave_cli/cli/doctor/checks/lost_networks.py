@@ -14,12 +14,12 @@ from typing import Final
 from weave_cli.attach.records import read_project
 from weave_cli.base.escaping import quote_argument, quote_word
 from weave_cli.base.fixes import decide
-from weave_cli.base.names import PLUGIN_DRIVERS
+from weave_cli.base.names import PLUGIN_DRIVERS, PROJECT_LABEL
 from weave_cli.base.settings import is_older
 from weave_cli.cli.doctor.findings import Finding, note
 from weave_cli.engine.api_types import ContainerRow
 from weave_cli.engine.connection.client import Docker, read_engine_facts
-from weave_cli.engine.container_values import read_row_name
+from weave_cli.engine.container_values import read_labels, read_row_name
 from weave_cli.engine.lookup import inspect_rows, list_container_rows, list_network_rows
 from weave_cli.engine.network_references import find_network_id, read_by_name, read_mode
 from weave_cli.router_api.discovery import SERVICE_LABEL
@@ -30,7 +30,8 @@ _FAILED_JOIN: Final = re.compile(r"NetworkDriver\.Join\b| on GW Network failed")
 _CAUSE: Final = "if connecting it fails at a start, Docker 29 deletes it, with its aliases and fixed address"
 
 
-def check_lost_networks(client: Docker) -> Iterator[Finding]:
+def check_lost_networks(client: Docker, cut_off: Collection[tuple[str, str]] = ()) -> Iterator[Finding]:
+    """cut_off: the projects and services that weave has disconnected on purpose."""
     if is_older(read_engine_facts(client).version, _DELETES_SINCE):
         return
     networks = list_network_rows(client)
@@ -43,6 +44,8 @@ def check_lost_networks(client: Docker) -> Iterator[Finding]:
         if _FAILED_JOIN.search(details["State"].get("Error") or "")
     }
     for row in filter(read_row_name, reversed(rows)):
+        if (read_labels(row).get(PROJECT_LABEL), read_labels(row).get(SERVICE_LABEL)) in cut_off:
+            continue
         missing = _find_missing(row, names, ours)
         if missing or row["Id"] in failed:
             yield _describe(row, missing, has_failed=row["Id"] in failed)

@@ -10,7 +10,7 @@ from typing import Final
 from weave_cli.base.errors import HostError, RouterError
 from weave_cli.base.escaping import escape_line, quote_argument
 from weave_cli.base.fixes import decide
-from weave_cli.base.host_files import on_host
+from weave_cli.base.host_files import on_host, read_small_file, real_host_path
 from weave_cli.base.names import PROJECT_LABEL
 from weave_cli.base.settings import host_root
 from weave_cli.cli.doctor.checks.second_copies import list_compose_files
@@ -18,7 +18,6 @@ from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, note, warning
 from weave_cli.cli.place import sections
 from weave_cli.cli.place.compose import HOSTS_KEY, Compose, ProjectError
-from weave_cli.cli.place.files import ProjectFile
 from weave_cli.cli.place.project import take_outline
 from weave_cli.engine.container_values import read_labels
 from weave_cli.engine.lookup import list_container_rows
@@ -65,22 +64,26 @@ def _check_placed(placement: Placement, peer: str) -> Iterator[Finding]:
         return
     # In a container, there is no Compose. It also fails without variables that only the user's shell has.
     with suppress(ProjectError, HostError):
-        override = ProjectFile(str(on_host(source.files[-1])))
-        own, *written_for = sections.split(override.name, override.text)
+        override = source.files[-1]
+        own, *written_for = sections.split(override, _read_text(override))
         if written_for != [project, peer]:
             yield _explain(project, source.directory, "has lost the override with this host's placement")
         elif host_root() is None:
             files = source.files if sections.has_content(own) else source.files[:-1]
             compose = Compose(project, source.env_files, source.directory)
-            if take_outline(compose.read_declared(files, {override.name: own})) != source.outline:
+            if take_outline(compose.read_declared(files, {override: own})) != source.outline:
                 yield _explain(project, source.directory, "has changed since it was placed here")
 
 
 def _declares_hosts(path: str) -> bool:
-    with suppress(ProjectError):
-        lines = ProjectFile(str(on_host(path))).raw_text.splitlines()
-        return any(f"{HOSTS_KEY}:" in line.partition("#")[0] for line in lines)
-    return False
+    return any(f"{HOSTS_KEY}:" in line.partition("#")[0] for line in _read_text(path).splitlines())
+
+
+def _read_text(path: str) -> str:
+    try:
+        return read_small_file(on_host(real_host_path(path))).decode("utf-8-sig", errors="replace")
+    except OSError:
+        return ""
 
 
 def _explain(project: str, directory: str, state: str) -> Finding:

@@ -26,6 +26,7 @@ from weave_cli.engine.container_values import OurContainer, read_networks, read_
 from weave_cli.engine.restarts.failed_starts import list_failed, list_failed_dependents
 from weave_cli.engine.restarts.reconnection import list_disconnected, list_missed_networks
 from weave_cli.engine.restarts.start_order import list_keys, list_stages, select_dependents
+from weave_cli.router_api.report.placements import list_cut_off
 from weave_cli.router_api.report.plugin_problems import describe_waiting
 
 _OUR_SOCKETS: Final = (f"{MESH_DRIVER}.sock", f"{GLOBAL_DRIVER}.sock")
@@ -69,7 +70,7 @@ def check_plugin(context: CheckContext) -> Iterator[Finding]:
         # The check of the daemons names the containers that the plugin is still starting.
         if not (context.report and describe_waiting(context.report.get("PluginProblems", {}))):
             yield from _check_failed_starts(client)
-        yield from check_lost_networks(client)
+        yield from check_lost_networks(client, list_cut_off(context.report) if context.report else ())
     default = context.config.network_name if is_running and context.ipam and not context.config_error else ""
     if default and not networks.list_named(client, default):
         yield warning(

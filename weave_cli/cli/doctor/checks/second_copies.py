@@ -22,8 +22,7 @@ from weave_cli.engine.lookup import inspect_rows, list_container_rows
 from weave_cli.engine.restarts.failed_starts import failed_without_plugin
 from weave_cli.router_api.container_records import parse_record
 from weave_cli.router_api.discovery import ONEOFF_LABEL, SERVICE_LABEL
-from weave_cli.router_api.placements import HostPlacements
-from weave_cli.router_api.report.placements import read_placements
+from weave_cli.router_api.report.placements import list_cut_off
 from weave_cli.router_api.report.reports import Report
 
 _FILES_LABEL: Final = "com.docker.compose.project.config_files"
@@ -42,8 +41,7 @@ def check_second_copies(context: CheckContext) -> Iterator[Finding]:
     shared = map_shared_network_ids(client)
     labels = [PROJECT_LABEL, SERVICE_LABEL, f"{ONEOFF_LABEL}=False"]
     rows = list_container_rows(client, all=True, filters={"label": labels})
-    own = read_placements(report).get(report["Router"]["Name"], HostPlacements())
-    cut_off = {(cut.project, cut.service) for cut in own.cut_offs}  # these have a finding of their own
+    cut_off = list_cut_off(report)  # these have a finding of their own
     for row in filter(keeps_data, rows):
         project, service = read_labels(row)[PROJECT_LABEL], read_labels(row)[SERVICE_LABEL]
         if (project, service) in cut_off:
