@@ -113,7 +113,7 @@ class Override(NamedTuple):
         service, is_job = list_services(self.config)[name], name in self.config["jobs"]
         settings = {} if is_job else self._plan_replicas(name, service)
         if self._uses_marker(name):
-            settings |= self._plan_marker() | dict.fromkeys(key for key in _SHARING_KEYS if key in service)
+            settings |= self._plan_marker(service)
         else:
             if joined := service.get("networks"):
                 settings["networks"] = {self._rename(key): values for key, values in joined.items()}
@@ -136,10 +136,16 @@ class Override(NamedTuple):
             return {}
         return {"deploy": {"replicas": count}} | ({"scale": count} if "scale" in service else {})
 
-    def _plan_marker(self) -> _Settings:
-        """Without its volumes, Compose creates no empty ones that could be mistaken for the data."""
-        volume = {"type": "volume", "source": _MARKER_KEY, "target": f"/{_MARKER_KEY}"}
-        return {"networks": {_MARKER_KEY: None}, "volumes": [volume] if self.is_in_swarm else None}
+    def _plan_marker(self, service: Config) -> _Settings:
+        """It keeps its volumes for `down --volumes`, unless Compose would demand an external one here."""
+        settings: _Settings = {"networks": {_MARKER_KEY: None}}
+        settings |= dict.fromkeys(key for key in _SHARING_KEYS if key in service)
+        sources = (mount.get("source") for mount in service.get("volumes", ()))
+        if self.is_in_swarm:
+            settings["volumes"] = [{"type": "volume", "source": _MARKER_KEY, "target": f"/{_MARKER_KEY}"}]
+        elif any(self.config["volumes"].get(source, {}).get("external") for source in sources):
+            settings["volumes"] = None
+        return settings
 
     def _plan_labels(self, name: str) -> dict[str, str]:
         labels = {PLACEMENT_LABEL: make_owner_label(self.placement.project, self.peer)}
@@ -176,8 +182,7 @@ class Override(NamedTuple):
             source = {key: model[key] for key in ("image", "platform") if key in model} | {
                 "pull_policy": "never"
             }
-        marker = {key: value for key, value in self._plan_marker().items() if value}
-        return {**source, "deploy": {"replicas": 0}, **marker}
+        return {**source, "deploy": {"replicas": 0}, **self._plan_marker({})}
 
     def _rename(self, key: str) -> str:
         return key if key in self.local else _PREFIX + key

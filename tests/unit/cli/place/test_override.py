@@ -27,13 +27,17 @@ def list_networks(text, service):
     return [text["networks"][key]["name"] for key in text["services"][service]["networks"]]
 
 
+def test_another_hosts_external_volume_need_not_exist_here():
+    override = make()
+    override.config["volumes"]["rows"] = {"name": "rows", "external": True}
+    assert Document(override.render()).read("services", "db", "volumes") == "null"
+
+
 def test_a_service_with_data_on_another_host_cannot_start_here():
     text = render()
     assert list_networks(text, "db") == [_MARKER]
-    assert (text["services"]["db"]["deploy"], text["services"]["db"]["volumes"]) == (
-        {"replicas": "0"},
-        "null",
-    )
+    assert text["services"]["db"]["deploy"] == {"replicas": "0"}
+    assert "volumes" not in text["services"]["db"]
     assert list_networks(text, "web") == ["${COMPOSE_PROJECT_NAME}"]
     assert text["services"]["web"]["labels"] == {PLACEMENT_LABEL: f"shop@{NEAR}"}
 
