@@ -80,7 +80,11 @@ class Placement(NamedTuple):
     def is_same_project(self, other: Placement) -> bool:
         """A name is no proof, because two hosts may each have an installation on networks of its own."""
         are_apart = (self.networks or other.networks) and set(self.networks).isdisjoint(other.networks)
-        return self.project == other.project and not are_apart
+        return self.project == other.project and (not are_apart or (self._is_named() and other._is_named()))
+
+    def _is_named(self) -> bool:
+        """Whether a network is named after the project. An update may replace it with another such one."""
+        return any(f"{name}-".startswith(f"{self.project}-") for name in self.networks)
 
 
 class CutOff(NamedTuple):

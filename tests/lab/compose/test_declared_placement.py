@@ -169,6 +169,12 @@ def check_updates(near: LabHost, far: LabHost) -> None:
     assert "would be turned off" in refuse(far, "weave place --apply")
     deploy(hosts, renamed)
     assert read(near, "postgres") == "original"
+    deploy(
+        hosts,
+        DECLARED.replace("    init: true\n", "    init: true\n    networks: [back]\n")
+        + "networks: {back: {}}\n",
+    )
+    assert read(near) == "original"
     deploy(hosts, DECLARED)
 
 
@@ -199,7 +205,7 @@ def check_undo(near: LabHost, far: LabHost) -> None:
         assert run(host, "git status --short --ignored") == ""
         assert "weave" not in run(host, "cat .git/info/exclude")
         assert host.run("docker network ls -qf label=works.weave.guard") == ""
-    assert "placement" not in far.run("weave network ls")
+    assert "placement " not in far.run("weave network ls")
 
 
 @pytest.mark.timeout(600)

@@ -22,7 +22,7 @@ from weave_cli.cli.place.identity import check_identity, check_neighbours, check
 from weave_cli.cli.place.layout import AFTER, BEFORE
 from weave_cli.cli.place.networks import Network, check_networks, provide, read_shared, select_shared
 from weave_cli.cli.place.override import Override
-from weave_cli.cli.place.project import Project, take_outline
+from weave_cli.cli.place.project import take_outline
 from weave_cli.cli.place.resolvers import plan_names
 from weave_cli.cli.place.results import emit_result
 from weave_cli.cli.place.store import store_placement
@@ -42,13 +42,8 @@ def place(compose: Compose, named: Set[str] | None, *, force: bool, dry_run: boo
     declaration = read_declaration(project.config, survey.others.nicknames)
     change = survey.change._replace(declaration=declaration)
     declared = declaration.list_services(survey.local.peer) if declaration else None
-    here = (
-        named
-        if named is not None
-        else declared
-        if declared is not None
-        else change.repeat_last(survey.former)
-    )
+    if (here := declared if named is None else named) is None:
+        here = change.repeat_last(survey.former)
     check_selection(project.config, here, declared)
     networks = list(select_shared(project.config, survey.networks, here))
     _check_networks(survey, networks, survey.shared)
@@ -78,29 +73,25 @@ def _check_networks(survey: Survey, networks: Sequence[Network], shared: Mapping
 
 def _list_risks(survey: Survey, change: Change, networks: Sequence[Network], here: Set[str]) -> Iterator[str]:
     project = survey.project
-    if survey.last:
-        known = set(survey.last.networks)
-    else:
-        known = {
-            each.name for each in networks if project.former and not survey.is_copy
-        } & survey.shared.keys()
+    known = survey.shared if project.former and not survey.is_copy else survey.last_networks
     new = [network for network in networks if network.name not in known]
     yield from check_identity(project, survey.local, survey.rows)
     yield from check_neighbours(project, new, survey.rows, survey.report)
-    yield from check_network_names(
-        project, networks, [each for each in new if not each.is_selected], survey.report
-    )
+    if survey.last is None:  # later, the hosts follow an update of the networks one after the other
+        derived = [each for each in new if not each.is_selected]
+        yield from check_network_names(project, networks, derived, survey.report)
     yield from DataRisks(change, survey.data, survey.containers).list_risks(here)
 
 
 def _describe_force(change: Change, here: Set[str]) -> Iterator[str]:
     """Say what `--force` does to the copies on other hosts, which depends on whether those are up."""
     for name in sorted(here):
-        if hosts := change.others.name([victim.peer for victim in change.list_victims(name)]):
+        victims = {victim.peer for victim in change.list_victims(name)}
+        if hosts := change.others.name(victims):
             yield f"this host takes {name} over, and the copy on {', '.join(hosts)} gets cut off"
-        elif change.has_data(name) and change.is_arriving(name):
-            holders = (each for each in change.list_holders(name) if not change.others.is_superseded(each))
-            if hosts := change.others.name({each.peer for each in holders} - change.list_declared(name)):
+        if change.may_arrive_without_data(name):
+            holders = {each.peer for each in change.list_holders(name)}
+            if hosts := change.others.name(holders - victims - change.list_declared(name)):
                 yield f"{name} also stays on {', '.join(hosts)}, as a replica with separate data"
 
 
@@ -245,7 +236,7 @@ def _apply(survey: Survey, override: Override, edits: Edits) -> Edits:
         edits = _list_edits(survey, override)
     with writing(edits, project.main), undone_by(lambda: remove_guards(docker, project.name, keep=former)):
         if edits:
-            _verify_on_disk(project, override)
+            override.verify(project.compose.read())  # only this shows that Compose finds the files by itself
         ensure_guards(docker, project.name, guards)
         if override.is_in_swarm:
             ensure_guard_volume(docker, project.name, guards[0])
@@ -253,8 +244,3 @@ def _apply(survey: Survey, override: Override, edits: Edits) -> Edits:
             store_placement(survey.settings, project.name, placement)
     remove_guards(docker, project.name, keep=guards)
     return edits
-
-
-def _verify_on_disk(project: Project, override: Override) -> None:
-    """Only this shows that Compose finds the files by itself."""
-    override.verify(project.compose.read())

@@ -25,6 +25,8 @@ class Change(NamedTuple):
     """Without a last placement: whether each service runs here, as far as an older override shows that."""
     cut_offs: Collection[CutOff]
     others: OtherHosts
+    mounting: Collection[str] = ()
+    """The services with a volume or directory that can be written, even if it has only settings here."""
 
     def find_last(self, name: str) -> PlacedService | None:
         """Return what a service was at the last placement. A renamed one is recognized by its data."""
@@ -59,8 +61,12 @@ class Change(NamedTuple):
         ]
 
     def has_data(self, name: str) -> bool:
-        """Another host may know better: it has the image, or has written into a directory from Git."""
+        """Another host may know better, as when only it has the image."""
         return bool(self.keys[name]) or any(map(self.others.list_data, self.list_holders(name)))
+
+    def may_arrive_without_data(self, name: str) -> bool:
+        """A host may have written into a directory from Git since it last announced its data."""
+        return self.is_arriving(name) and (self.has_data(name) or name in self.mounting)
 
     def list_declared(self, name: str) -> Set[str]:
         return self.declaration.hosts[name] if self.declaration else frozenset()
@@ -85,14 +91,18 @@ class Change(NamedTuple):
 
     def list_victims(self, name: str) -> list[Holder]:
         """Return the copies that `--force` replaces. Replicas that the user wants are never among them."""
-        if not (self.has_data(name) and self.is_arriving(name)):
+        if not self.may_arrive_without_data(name):
             return []
-        holders = [each for each in self.list_holders(name) if not self.others.is_superseded(each)]
-        peers = {each.peer for each in holders}
+        declared, holders = self.list_declared(name), self.list_holders(name)
+        live = {each.peer for each in holders if not self.others.is_superseded(each)}
         if self.declaration:
-            return holders if peers.isdisjoint(self.list_declared(name)) else []
-        takers = {cut.host for cut in self.list_cut_offs(name)}
-        return holders if len(peers) == 1 and peers <= takers | self.others.absent.keys() else []
+            replaces_live = live.isdisjoint(declared)
+        else:
+            takers = {cut.host for cut in self.list_cut_offs(name)}
+            replaces_live = len(live) == 1 and live <= takers | self.others.absent.keys()
+        # An earlier takeover ends if its host gives the service up, so this one repeats it.
+        spared = declared if replaces_live else {*declared, *live}
+        return [each for each in holders if each.peer not in spared]
 
     def build(self, base: Placement, here: Set[str], on_weave: Set[str], *, force: bool) -> Placement:
         """Complete a placement that has its name, networks and source."""

@@ -68,12 +68,16 @@ class DataRisks:
 
     def _check_arriving(self, name: str) -> Iterator[str]:
         change, others = self._change, self._others
-        # Another host may have written into a directory that has only files from Git here.
-        if not (change.is_arriving(name) and (change.has_data(name) or self._data.mounts[name])):
+        if not change.may_arrive_without_data(name):
             return
         declared = change.list_declared(name)
         if peers := {holder.peer for holder in change.list_holders(name)} - declared:
-            yield f"{name} would be turned on, but it has data, and is on {', '.join(others.name(peers))}"
+            hosts = ", ".join(others.name(peers))
+            if change.has_data(name):
+                yield f"{name} would be turned on, but it has data, and is on {hosts}"
+            else:
+                source = self._data.mounts[name][0].source
+                yield f"{name} is on {hosts}, and may have written into {source}; if it never does, add :ro"
         elif not change.keys[name]:
             return
         elif change.declaration and len(declared) > 1 and name not in change.declaration.explicit:

@@ -137,22 +137,23 @@ class Override(NamedTuple):
         return {"deploy": {"replicas": count}} | ({"scale": count} if "scale" in service else {})
 
     def _plan_marker(self, service: Config) -> _Settings:
-        """It keeps its volumes for `down --volumes`, unless Compose would demand an external one here."""
+        """It keeps its volumes for `down --volumes`, unless this host may be unable to provide one."""
         settings: _Settings = {"networks": {_MARKER_KEY: None}}
         settings |= dict.fromkeys(key for key in _SHARING_KEYS if key in service)
-        sources = (mount.get("source") for mount in service.get("volumes", ()))
+        volumes = (
+            self.config["volumes"].get(mount.get("source"), {}) for mount in service.get("volumes", ())
+        )
         if self.is_in_swarm:
             settings["volumes"] = [{"type": "volume", "source": _MARKER_KEY, "target": f"/{_MARKER_KEY}"}]
-        elif any(self.config["volumes"].get(source, {}).get("external") for source in sources):
+        elif any(volume.get("external") or volume.get("driver", "local") != "local" for volume in volumes):
             settings["volumes"] = None
         return settings
 
     def _plan_labels(self, name: str) -> dict[str, str]:
         labels = {PLACEMENT_LABEL: make_owner_label(self.placement.project, self.peer)}
         if (placed := self.placement.here.get(name)) and placed.restored:
-            labels[f"{PLACEMENT_LABEL}.restored"] = (
-                placed.restored
-            )  # makes `up` replace the cut-off container
+            # A new label makes `up` replace the container that was cut off.
+            labels[f"{PLACEMENT_LABEL}.restored"] = placed.restored
         return labels
 
     def _plan_dependencies(self, name: str, service: Config) -> _Settings:

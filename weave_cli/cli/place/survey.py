@@ -62,7 +62,9 @@ class Survey:
         self.networks = list(list_networks(project.config, project.base, self.shared, is_copy=self.is_copy))
         self.data = ProjectData(project, self.docker)
         names = {zone.network for zone in self.map_zones(self.networks, self.shared).values()}
-        self.others = OtherHosts(report, Placement(project.name, tuple(names)))
+        #: An update may replace all networks, while the other hosts are still on these.
+        self.last_networks = self.last.networks if self.last else ()
+        self.others = OtherHosts(report, Placement(project.name, (*names, *self.last_networks)))
         #: Whether each service is on, as an override from 0.11.0 or one that was written by hand has it.
         self.former = {} if self.last or self.is_copy else self._read_former()
         joined = {read_labels(row)[SERVICE_LABEL] for row in self.containers if names & {*read_networks(row)}}
@@ -72,13 +74,14 @@ class Survey:
         }
         cut_offs = [cut for cut in self.local.own.cut_offs if cut.project == project.name]
         self.change = Change(
-            project.services,
-            self.data.keys,
-            None,
-            self.last,
-            {} if self.last else adopted,
-            cut_offs,
-            self.others,
+            services=project.services,
+            keys=self.data.keys,
+            declaration=None,
+            last=self.last,
+            adopted={} if self.last else adopted,
+            cut_offs=cut_offs,
+            others=self.others,
+            mounting={name for name, mounts in self.data.mounts.items() if mounts},
         )
 
     def map_zones(self, networks: Sequence[Network], shared: Mapping[str, Definition]) -> dict[str, Zone]:

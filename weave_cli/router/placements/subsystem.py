@@ -130,12 +130,14 @@ class PlacementSubsystem(Subsystem):
         self._channel.drop_departed()
         if not self._has_news:
             return
-        for cut in list(list_new_cut_offs(self._us, self._own, self._list_others(), self._has_containers)):
+        listed = self._context.limit.names
+        shared = restrict(self._own, listed)
+        for cut in list_new_cut_offs(self._us, shared, self._list_others(), self._has_containers):
             own = self._own._replace(cut_offs=(*self._own.cut_offs, cut))
             if not is_too_large(own):
                 log.warning("host %s has taken over service %s of %s", cut.host, cut.service, cut.project)
                 self._own = own
-        self._channel.announce(restrict(self._own, self._context.limit.names), self._context.unix_time())
+        self._channel.announce(restrict(self._own, listed), self._context.unix_time())
         if self._channel.entries or any(self._own) or self._context.store.find_text(_MESH_KEY):
             save_placements(self._context.store, self._own, self._channel.entries)
         self._has_news = False

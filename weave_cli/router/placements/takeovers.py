@@ -51,4 +51,5 @@ def list_new_cut_offs(
                     is_open = takeover.id not in placement.settled and placement.is_same_project(taker)
                     is_affected = is_open and takeover.service in placement.here
                 if is_affected:
-                    yield CutOff(takeover.id, taker.project, takeover.service, peer, taker.networks)
+                    networks = sorted({*taker.networks, *(placement.networks if placement else ())})
+                    yield CutOff(takeover.id, taker.project, takeover.service, peer, tuple(networks))

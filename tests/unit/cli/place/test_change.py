@@ -58,7 +58,11 @@ def list_victims(placement):
         "taken back from a host that is up": (_CUT_OFF, [(FAR, "db")]),
         "the host that took it over is down too": (
             {"hosts": {FAR: placed(DB), THIRD: _TAKER}, "absent": [FAR, THIRD]},
-            [(THIRD, "db")],
+            [(FAR, "db"), (THIRD, "db")],
+        ),
+        "an update has replaced its network": (
+            {"hosts": {FAR: placed(DB, networks=("shop-back",))}, "absent": [FAR]},
+            [(FAR, "db")],
         ),
         # An image's volume is unknown before the pull, and a directory from Git is no data until it is used.
         "only the absent host knows that it has data": ({**_FAR_IS_DOWN, "keys": {"db": ()}}, [(FAR, "db")]),
@@ -99,6 +103,16 @@ def test_force_is_a_takeover(case, victims):
 def test_force_is_no_takeover(case, is_replica):
     placement = build(make_change(**case))
     assert (placement.takeovers, placement.here["db"].is_replica) == ((), is_replica)
+
+
+def test_a_host_may_have_written_into_a_directory_from_git_since_its_placement():
+    change = make_change(keys={"db": ()}, hosts={FAR: placed(PlacedService("db"))}, absent=[FAR])
+    assert list_victims(build(change._replace(mounting={"db"}))) == [(FAR, "db")]
+
+
+def test_a_new_replica_repeats_the_takeover_of_the_host_that_may_give_the_service_up():
+    placement = build(make_change(hosts={FAR: placed(DB), THIRD: _TAKER}, absent=[FAR]))
+    assert (list_victims(placement), placement.here["db"].is_replica) == ([(FAR, "db")], True)
 
 
 def test_a_service_that_is_placed_twice_becomes_a_replica_only_by_force():

@@ -224,6 +224,13 @@ def test_turning_a_service_on(case, risk):
     check(make_risks(**case).list_risks({"db"}), risk)
 
 
+def test_a_writable_directory_from_git_may_have_data_on_the_services_old_host(repository):
+    commit({"db/a.conf": "a"})
+    data = read_data({"db": mounting("./db")})
+    change = make_change(keys=data.keys, hosts={FAR: placed(DB._replace(data=()))})._replace(mounting={"db"})
+    check(DataRisks(change, data, ()).list_risks({"db"}), "if it never does, add :ro")
+
+
 def test_replicas_with_data_must_name_their_hosts_themselves():
     data = read_data({"db": mounting("rows")})
     change = make_change(keys=data.keys, declared={"db": [NEAR, FAR]})

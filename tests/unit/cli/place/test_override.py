@@ -27,9 +27,10 @@ def list_networks(text, service):
     return [text["networks"][key]["name"] for key in text["services"][service]["networks"]]
 
 
-def test_another_hosts_external_volume_need_not_exist_here():
+@pytest.mark.parametrize("settings", [{"external": True}, {"driver": "rclone"}])
+def test_another_hosts_special_volume_need_not_exist_here(settings):
     override = make()
-    override.config["volumes"]["rows"] = {"name": "rows", "external": True}
+    override.config["volumes"]["rows"] = {"name": "rows", **settings}
     assert Document(override.render()).read("services", "db", "volumes") == "null"
 
 
