@@ -15,7 +15,7 @@ from typing import Final
 from weave_cli.base.backoff import Backoff
 from weave_cli.base.errors import DockerError, RouterError, UsageError
 from weave_cli.base.names import MESH_NETWORK, PLACEMENT_LABEL, PROJECT_LABEL
-from weave_cli.daemon.tasks import wait_for_event
+from weave_cli.daemon.tasks import Tasks, wait_for_event
 from weave_cli.engine.api_types import ContainerRow
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.connection.client import Docker
@@ -130,7 +130,8 @@ class PlacementKeeper:
     async def run(self) -> None:
         """Cut off old copies and create missing guards after each change, forever."""
         backoff = Backoff(_RETRY_S, _MAX_RETRY_S)
-        async with asyncio.TaskGroup() as tasks:
+        tasks = Tasks("cannot cut off a container")
+        try:
             while True:
                 self._wake.clear()
                 if await self._enforce(tasks):
@@ -138,8 +139,10 @@ class PlacementKeeper:
                     await self._wake.wait()
                 else:
                     await wait_for_event(self._wake, backoff.take())
+        finally:
+            tasks.cancel()
 
-    async def _enforce(self, tasks: asyncio.TaskGroup) -> bool:
+    async def _enforce(self, tasks: Tasks) -> bool:
         """Returns False if it has to be repeated. One busy container does not delay the others."""
         if not any(self._state.own):
             return True
@@ -158,11 +161,11 @@ class PlacementKeeper:
             log.info("cannot enforce the placements yet: %s", error)
         return not errors
 
-    async def _cut_off(self, cut: CutOff, tasks: asyncio.TaskGroup) -> None:
+    async def _cut_off(self, cut: CutOff, tasks: Tasks) -> None:
         for row, names in await self._docker.call(_list_old_copies, cut, self._only_networks):
             if row["Id"] not in self._leaving:
                 self._leaving.add(row["Id"])
-                tasks.create_task(self._leave(row, names))
+                tasks.start(self._leave(row, names))
 
     async def _leave(self, row: ContainerRow, names: set[str]) -> None:
         try:

@@ -44,7 +44,7 @@ def test_plugin(
         plugin,
         DIRECTORY=tmp_path,
         find_socket_state=Path.read_text,
-        check_lost_networks=lambda _: [],
+        check_lost_networks=lambda *_: [],
         list_missed_networks=lambda _: set(),
         list_failed_dependents=lambda _: [],
         list_networks_using=lambda *_: [],
