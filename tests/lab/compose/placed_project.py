@@ -12,6 +12,7 @@ import pytest
 from tests.lab.compose import compose_plugin
 from tests.lab.compose.shop import DOCS
 from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers import other_builds
 from tests.lab.helpers.checks import until
 from tests.lab.helpers.operations import report
 
@@ -45,7 +46,7 @@ def pair(joined_pair: Pair) -> Iterator[Pair]:
     yield joined_pair
     for host in joined_pair:
         if host.is_on:
-            host.run(f"rm -rf {TOP}")
+            host.run(f"rm -rf {TOP} {other_builds.DIRECTORY}")
 
 
 def install_compose(host: LabHost) -> None:
