@@ -9,6 +9,7 @@ from typing import Final
 
 #: Command -> its arguments -> a part of the error. Where possible, a valid value precedes the refused one.
 REFUSED: Final = {
+    "store-placement": {"shop x": "invalid placement"},
     "launch": {
         "--nickname $UNSET --encrypt": "--nickname needs a value",
         "--token $UNSET --encrypt": "--token needs a value",
