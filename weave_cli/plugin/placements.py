@@ -30,7 +30,7 @@ from weave_cli.plugin.server import pausing_deadline
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.discovery import SERVICE_LABEL
 from weave_cli.router_api.placements import (
-    PATIENCE_S,
+    SYNC_TIMEOUT_S,
     CutOff,
     HostPlacements,
     LocalPlacements,
@@ -86,7 +86,7 @@ class PlacementKeeper:
             raise UsageError(f"{AWAITS_PLACEMENTS}, because another host has taken over a service")
 
     async def _wait_for_hosts(self, names: set[str]) -> None:
-        """After a boot, a service with data should not start before this host has heard of any takeover.
+        """After a boot, a service with data should not start before this host has learned of any takeover.
 
         The start waits rather than fails, because nothing would repeat that of a new container.
         """
@@ -94,7 +94,7 @@ class PlacementKeeper:
         has_data = any(service.data for placement in placements for service in placement.here.values())
         if has_data and not self._state.is_informed:
             with pausing_deadline(), suppress(RouterError, TimeoutError):
-                async with asyncio.timeout(PATIENCE_S + 1):
+                async with asyncio.timeout(SYNC_TIMEOUT_S + 1):
                     while not self._state.is_informed:
                         self._set_state(await self._router.send(read_local(self._state.revision)))
 

@@ -17,9 +17,9 @@ from weave_cli.router_api import responses
 from weave_cli.router_api.endpoints import Call, make_path
 
 NAME: Final = re.compile(r"[\w.-]{1,255}", re.ASCII)
-#: How long a router that has just started waits for news of a takeover. A host behind NAT finds a server that
+#: How long a router that has just started waits to learn of a takeover. A host behind NAT finds a server that
 #: has returned within 11 s (MAX_URGENT_INTERVAL_S).
-PATIENCE_S: Final = 12.0
+SYNC_TIMEOUT_S: Final = 12.0
 _PEER: Final = re.compile(r"[0-9a-f]{2}(:[0-9a-f]{2}){5}")
 
 
@@ -82,6 +82,10 @@ class Placement(NamedTuple):
         are_apart = (self.networks or other.networks) and set(self.networks).isdisjoint(other.networks)
         return self.project == other.project and (not are_apart or (self._is_named() and other._is_named()))
 
+    def is_affected_by(self, takeover: Takeover) -> bool:
+        """Whether this placement has the old copy, and has not settled the takeover."""
+        return takeover.service in self.here and takeover.id not in self.settled
+
     def _is_named(self) -> bool:
         """Whether a network is named after the project. An update may replace it with another such one."""
         return any(f"{name}-".startswith(f"{self.project}-") for name in self.networks)
@@ -108,14 +112,14 @@ class HostPlacements(NamedTuple):
 
 
 class LocalPlacements(NamedTuple):
-    """What the router tells the programs of its own host."""
+    """The state that the router reports to the programs of its own host."""
 
     peer: str
     own: HostPlacements
     networks: tuple[str, ...]
     """The networks of all hosts' placements."""
     is_informed: bool
-    """False for a while after the router's start, until another host has told it of any takeover."""
+    """False for a while after the router's start, until it has another host's placements."""
     revision: str
 
 

@@ -86,12 +86,12 @@ def _list_risks(survey: Survey, change: Change, networks: Sequence[Network], her
 def _describe_force(change: Change, here: Set[str]) -> Iterator[str]:
     """Say what `--force` does to the copies on other hosts, which depends on whether those are up."""
     for name in sorted(here):
-        victims = {victim.peer for victim in change.list_victims(name)}
-        if hosts := change.others.name(victims):
+        replaced = {each.peer for each in change.list_replaced(name)}
+        if hosts := change.others.name(replaced):
             yield f"this host takes {name} over, and the copy on {', '.join(hosts)} gets cut off"
         if change.may_arrive_without_data(name):
             holders = {each.peer for each in change.list_holders(name)}
-            if hosts := change.others.name(holders - victims - change.list_declared(name)):
+            if hosts := change.others.name(holders - replaced - change.list_declared(name)):
                 yield f"{name} also stays on {', '.join(hosts)}, as a replica with separate data"
 
 

@@ -1,4 +1,4 @@
-"""Compares a new placement with this host's last one, and builds what the mesh is told about it."""
+"""Compares a new placement with this host's last one, and builds the record that the router shares."""
 
 from __future__ import annotations
 
@@ -89,7 +89,7 @@ class Change(NamedTuple):
                 )
         return here
 
-    def list_victims(self, name: str) -> list[Holder]:
+    def list_replaced(self, name: str) -> list[Holder]:
         """Return the copies that `--force` replaces. Replicas that the user wants are never among them."""
         if not self.may_arrive_without_data(name):
             return []
@@ -129,10 +129,10 @@ class Change(NamedTuple):
     def _list_takeovers(self, here: Set[str]) -> Iterator[Takeover]:
         for name in sorted(here):
             owner = self.services[name].get("network_mode", "").removeprefix("service:")
-            for peer, service in self.list_victims(name):
+            for peer, service in self.list_replaced(name):
                 yield Takeover(secrets.token_hex(6), peer, service, name)
                 # Clients reach the old copy through the service whose network it uses.
-                if owner in here and self.is_arriving(owner) and not self.list_victims(owner):
+                if owner in here and self.is_arriving(owner) and not self.list_replaced(owner):
                     if peer not in self.list_declared(owner):
                         yield Takeover(secrets.token_hex(6), peer, owner, owner)
 
@@ -143,7 +143,7 @@ class Change(NamedTuple):
             if name is None or takeover.host in self.list_declared(name):
                 continue
             old = self.others.placements.get(takeover.host)
-            is_open = old is None or (takeover.service in old.here and takeover.id not in old.settled)
+            is_open = old is None or old.is_affected_by(takeover)
             if is_open and takeover.host in self.others.nicknames and not self.list_cut_offs(name):
                 yield takeover._replace(successor=name)
 

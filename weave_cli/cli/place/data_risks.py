@@ -60,7 +60,7 @@ class DataRisks:
         elif self._change.was_here(name) is not False:  # after `docker compose down`
             for source in self._find_data(name):
                 if source not in kept:
-                    yield f"{name} would be turned off, but its data is in {_shorten(source)} on this host"
+                    yield f"{name} would be turned off, but its data is in {_describe(source)} on this host"
 
     def _find_data(self, name: str) -> list[str]:
         sources = {mount.source for mount in self._data.mounts[name] if mount.is_writable}
@@ -95,9 +95,9 @@ class DataRisks:
                 were_apart = change.was_here(name) and change.was_here(other) is False
                 pairs = ((change.find_last(name), first), (change.find_last(other), second))
                 if not (were_apart and all(not s or data.make_key(m.source) in s.data for s, m in pairs)):
-                    yield f"{name} shares {_shorten(common)} with {other}, which would run elsewhere"
+                    yield f"{name} shares {_describe(common)} with {other}, which would run elsewhere"
                     return
 
 
-def _shorten(source: str) -> str:
+def _describe(source: str) -> str:
     return f"volume {source}" if not os.path.isabs(source) else source

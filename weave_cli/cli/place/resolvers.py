@@ -80,12 +80,12 @@ def plan_names(
             hint="Run 'weave dns-default enable', so that weaveDNS forwards to it.",
         )
     # With Docker's ndots:0, musl ignores search domains, and Docker answers first, from any local network.
-    has_strangers = not all(key in joined and joined[key].is_own for key in service["networks"])
+    is_on_other_network = not all(key in joined and joined[key].is_own for key in service["networks"])
     has_remote = any(not joined.keys().isdisjoint(services[other].get("networks", ())) for other in away)
     own = service.get("dns", [])
     inner = [zone for zone in zones.values() if zone.server in own]
     asks_weave = not own or host.address in own or bool(inner)
-    searches_first = host.is_limited or (has_strangers and has_remote and asks_weave)
+    searches_first = host.is_limited or (is_on_other_network and has_remote and asks_weave)
     search = _list_domains(list(joined.values()), host, searches_first=searches_first)
     lists = {"dns_search": [*search, *service.get("dns_search", host.search)]} if search else {}
     if all(key in joined and joined[key].is_internal for key in service["networks"]):

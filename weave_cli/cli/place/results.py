@@ -34,7 +34,7 @@ def show(compose: Compose) -> None:
     emit_result(survey, here, survey.networks, {})
 
 
-def report_edits(edits: Edits, *, dry_run: bool) -> None:
+def _report_edits(edits: Edits, *, dry_run: bool) -> None:
     for file, text in edits.items():
         if dry_run:
             get_output().show(_format_diff(file, text))
@@ -54,7 +54,7 @@ def emit_result(
     output, change = get_output(), survey.change
     for name in created:
         output.show(f"{'Would create' if dry_run else 'Created'} network {name}.")
-    report_edits(edits, dry_run=dry_run)
+    _report_edits(edits, dry_run=dry_run)
     hosts = {
         name: survey.others.name([holder.peer for holder in change.list_holders(name)])
         for name in sorted(survey.project.services)

@@ -27,6 +27,8 @@ def find_program(name: str) -> str | None:
 
 
 class ProgramTimeoutError(HostError):
+    """A program did not exit within its timeout."""
+
     code = Code.PROGRAM_MISSING
 
 

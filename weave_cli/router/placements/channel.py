@@ -1,6 +1,6 @@
 """The gossip channel `placements`: one numbered entry for each host. No I/O.
 
-Every router passes on all entries, so that a returning host hears of a takeover from any other one.
+Every router passes on all entries, so that a returning host learns of a takeover from any other one.
 """
 
 from __future__ import annotations
@@ -124,7 +124,7 @@ class PlacementChannel(Gossiper):
         """Replace this host's entry. The time keeps a router that lost its data from repeating a version."""
         own = self.entries.get(self._us, Entry(0, HostPlacements()))
         if host != own.host:
-            self._outbid(max(own.version, int(unix_time)), host)
+            self._supersede(max(own.version, int(unix_time)), host)
 
     def drop_departed(self) -> None:
         if departed := [name for name in self.entries if name != self._us and self._has_left(name)]:
@@ -165,17 +165,17 @@ class PlacementChannel(Gossiper):
             known = self.entries.get(name, Entry(-1, HostPlacements()))
             if name == self._us:
                 if entry.version >= known.version and entry != known and known.version != _VERSIONS[-1]:
-                    self._outbid(entry.version, known.host)
-            elif entry.version > known.version and not self._has_left(name) and self._has_room(name):
+                    self._supersede(entry.version, known.host)
+            elif entry.version > known.version and not self._has_left(name) and self._has_capacity_for(name):
                 self.entries[name] = new[name] = entry
         if new:
             self._on_change()
         return new
 
-    def _has_room(self, name: PeerName) -> bool:
+    def _has_capacity_for(self, name: PeerName) -> bool:
         return name in self.entries or len(self.entries) < MAX_HOSTS - 1
 
-    def _outbid(self, version: int, host: HostPlacements) -> None:
+    def _supersede(self, version: int, host: HostPlacements) -> None:
         self.entries[self._us] = entry = Entry(min(version + 1, _VERSIONS[-1]), host)
         update = Update({self._us: entry})
         self.channel.broadcast(update)

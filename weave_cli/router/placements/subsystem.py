@@ -25,7 +25,7 @@ from weave_cli.router.placements.channel import (
 from weave_cli.router.placements.takeovers import list_new_cut_offs, restrict
 from weave_cli.router.store.database import Store
 from weave_cli.router_api.placements import (
-    PATIENCE_S,
+    SYNC_TIMEOUT_S,
     HostPlacements,
     LocalPlacements,
     Placement,
@@ -63,7 +63,7 @@ class PlacementSubsystem(Subsystem):
             on_change=self._on_change,
             on_greeting=self._on_greeting,
         )
-        self._has_news = True
+        self._is_dirty = True
         self._greeted = {context.name}
         self._deadline: float | None = None
         self._revision = 0
@@ -77,7 +77,7 @@ class PlacementSubsystem(Subsystem):
         if self._greeted.issuperset(self._list_owners()):
             self._stop_waiting()
         elif not self._channel.is_informed:
-            self._deadline = self._context.clock() + PATIENCE_S
+            self._deadline = self._context.clock() + SYNC_TIMEOUT_S
 
     def close(self) -> None:
         self._is_closed = True
@@ -126,9 +126,9 @@ class PlacementSubsystem(Subsystem):
     # The pump
 
     def settle(self) -> None:
-        """Act on the news of other hosts, and queue all changes for the commit."""
+        """Act on the updates from other hosts, and queue all changes for the commit."""
         self._channel.drop_departed()
-        if not self._has_news:
+        if not self._is_dirty:
             return
         listed = self._context.limit.names
         shared = restrict(self._own, listed)
@@ -140,7 +140,7 @@ class PlacementSubsystem(Subsystem):
         self._channel.announce(restrict(self._own, listed), self._context.unix_time())
         if self._channel.entries or any(self._own) or self._context.store.find_text(_MESH_KEY):
             save_placements(self._context.store, self._own, self._channel.entries)
-        self._has_news = False
+        self._is_dirty = False
         self._advance()
 
     def next_wake(self) -> float | None:
@@ -151,7 +151,7 @@ class PlacementSubsystem(Subsystem):
             self._stop_waiting()
 
     def _on_change(self) -> None:
-        self._has_news = True
+        self._is_dirty = True
 
     def _on_greeting(self, greeting: Greeting) -> None:
         """A host that has just booted too may not know of a takeover either."""

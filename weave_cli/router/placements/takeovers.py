@@ -1,4 +1,4 @@
-"""Decides what this host shares, what it believes, and which of its services have been taken over. No I/O."""
+"""Decides which placements this host shares and accepts, and which of its services are taken over. No I/O."""
 
 from __future__ import annotations
 
@@ -48,8 +48,7 @@ def list_new_cut_offs(
                 if placement is None:
                     is_affected = has_containers(taker.project, takeover.service)
                 else:
-                    is_open = takeover.id not in placement.settled and placement.is_same_project(taker)
-                    is_affected = is_open and takeover.service in placement.here
+                    is_affected = placement.is_same_project(taker) and placement.is_affected_by(takeover)
                 if is_affected:
                     networks = sorted({*taker.networks, *(placement.networks if placement else ())})
                     yield CutOff(takeover.id, taker.project, takeover.service, peer, tuple(networks))

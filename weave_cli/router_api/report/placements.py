@@ -48,7 +48,7 @@ def map_nicknames(report: Report) -> dict[str, str]:
 
 
 def list_superseded(hosts: Mapping[str, HostPlacements]) -> set[tuple[str, str, str]]:
-    """Return host, project and service of each old copy, even if its host has not heard of the takeover."""
+    """Return host, project and service of each old copy, even if its host has not received the takeover."""
     old = {(peer, cut.project, cut.service) for peer, host in hosts.items() for cut in host.cut_offs}
     return old | {(peer, taker.project, name) for peer, name, _, taker, _ in _list_takeovers(hosts)}
 
@@ -59,7 +59,7 @@ def _list_takeovers(hosts: Mapping[str, HostPlacements]) -> Iterator[tuple[str, 
         for taker in host.placements:
             for takeover in taker.takeovers:
                 old = hosts.get(takeover.host, HostPlacements()).find(taker.project)
-                if old is None or (takeover.id not in old.settled and takeover.service in old.here):
+                if old is None or old.is_affected_by(takeover):
                     yield takeover.host, takeover.service, peer, taker, takeover.successor
 
 
@@ -125,7 +125,10 @@ def _describe_takeover(project: str, old: _Copy, new: _Copy, *, is_reachable: bo
     service = old.placement.here.get(old.service) if old.placement else None
     if is_reachable or (service and not service.is_on_weave):
         message = f"{lead}, but clients may still reach its old copy on {old.host}"
-        why = "each copy has its own data; weave cuts off neither the host's network nor a host before 0.12.0"
+        why = (
+            "each copy has its own data; weave cannot cut off a copy that uses the host's network,"
+            " or whose host runs a release before 0.12.0"
+        )
     else:
         message = f"{lead}, so its old copy on {old.host} is cut off"
         why = "the old copy may have data that the new one lacks"

@@ -35,12 +35,12 @@ def build(change, here=("db",), *, force=True):
     return change.build(SHOP, set(here), set(here), force=force)
 
 
-def list_victims(placement):
+def list_replaced(placement):
     return [(takeover.host, takeover.service) for takeover in placement.takeovers]
 
 
 @cases(
-    ("case", "victims"),
+    ("case", "replaced"),
     {
         "only an absent host has it": (_FAR_IS_DOWN, [(FAR, "db")]),
         "it was turned off here": ({**_FAR_IS_DOWN, "last": placed(DB_OFF)}, [(FAR, "db")]),
@@ -68,9 +68,9 @@ def list_victims(placement):
         "only the absent host knows that it has data": ({**_FAR_IS_DOWN, "keys": {"db": ()}}, [(FAR, "db")]),
     },
 )
-def test_force_is_a_takeover(case, victims):
+def test_force_is_a_takeover(case, replaced):
     placement = build(make_change(**case))
-    assert list_victims(placement) == victims
+    assert list_replaced(placement) == replaced
     assert not placement.here["db"].is_replica
     assert build(make_change(**case), force=False).takeovers == ()
 
@@ -107,12 +107,12 @@ def test_force_is_no_takeover(case, is_replica):
 
 def test_a_host_may_have_written_into_a_directory_from_git_since_its_placement():
     change = make_change(keys={"db": ()}, hosts={FAR: placed(PlacedService("db"))}, absent=[FAR])
-    assert list_victims(build(change._replace(mounting={"db"}))) == [(FAR, "db")]
+    assert list_replaced(build(change._replace(mounting={"db"}))) == [(FAR, "db")]
 
 
 def test_a_new_replica_repeats_the_takeover_of_the_host_that_may_give_the_service_up():
     placement = build(make_change(hosts={FAR: placed(DB), THIRD: _TAKER}, absent=[FAR]))
-    assert (list_victims(placement), placement.here["db"].is_replica) == ([(FAR, "db")], True)
+    assert (list_replaced(placement), placement.here["db"].is_replica) == ([(FAR, "db")], True)
 
 
 def test_a_service_that_is_placed_twice_becomes_a_replica_only_by_force():
@@ -121,7 +121,7 @@ def test_a_service_that_is_placed_twice_becomes_a_replica_only_by_force():
 
 def test_a_takeover_includes_the_service_whose_network_the_old_copy_uses():
     change = make_change(**_FAR_IS_DOWN)._replace(services={"db": {"network_mode": "service:web"}, "web": {}})
-    assert list_victims(build(change, ["db", "web"])) == [(FAR, "db"), (FAR, "web")]
+    assert list_replaced(build(change, ["db", "web"])) == [(FAR, "db"), (FAR, "web")]
 
 
 @cases(

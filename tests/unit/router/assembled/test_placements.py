@@ -123,7 +123,7 @@ async def test_rmpeer_drops_the_placements_of_a_host_for_good(mesh):
 
 
 @pytest.mark.parametrize("projects", [[], ["blog"]])
-async def test_a_router_that_lost_its_data_outbids_its_old_entry(mesh, projects):
+async def test_a_router_that_lost_its_data_supersedes_its_old_entry(mesh, projects):
     host, other = await mesh.launch(2)
     for number in range(50):  # each raises the version, which is then ahead of the clock
         await place(host, make_placement("db", f"web{number}"))
