@@ -12,7 +12,7 @@ from typing import Final
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import HostError, RouterError
 from weave_cli.base.host_port import WILDCARDS, parse_host_port
-from weave_cli.base.names import DEFAULT_DOMAIN
+from weave_cli.base.names import DEFAULT_DOMAIN, DNS_PORT
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.host.netlink.interfaces import find_dns_address
@@ -23,8 +23,6 @@ from weave_cli.router_api.sync import RouterClient, RouterHangsError, RouterUnre
 
 #: The kernel's limit.
 _MAX_HOSTNAME_LENGTH: Final = 64
-
-DNS_PORT: Final = 53
 
 
 def _scan_run_arguments(run_arguments: Sequence[str]) -> dict[str, str]:

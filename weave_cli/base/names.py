@@ -163,6 +163,9 @@ TEST_OWNER: Final = "weave:test"
 
 # Ports and defaults
 MESH_PORT: Final = 6783
+DNS_PORT: Final = 53
+#: Where weaveDNS listens if another program needs port 53. It is unassigned, and only root can bind it.
+SPARE_DNS_PORT: Final = 253
 HTTP_ADDRESS: Final = "127.0.0.1:6784"
 DEFAULT_RANGE: Final = "10.32.0.0/12"
 DEFAULT_DOMAIN: Final = "weave.local."

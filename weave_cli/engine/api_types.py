@@ -105,6 +105,7 @@ class HostConfig(TypedDict):
     Mounts: NotRequired[list[RequestedMount]]
     Devices: list[object] | None
     Dns: list[str] | None
+    DnsSearch: list[str] | None
     ExtraHosts: list[str] | None
     Links: list[str] | None
     VolumesFrom: list[str] | None

@@ -38,6 +38,7 @@ from weave_cli.host.system.firewall_lock import keep_lock_shared
 from weave_cli.host.system.host_names import keep_copies_current
 from weave_cli.host.system.liveness import problems_file
 from weave_cli.host.system.run_directory import keep_router_linked
+from weave_cli.plugin.dns_port import DnsPortReporter
 from weave_cli.plugin.docker_networks import DefaultNetwork
 from weave_cli.plugin.failed_starts.container_restarter import ContainerRestarter
 from weave_cli.plugin.failed_starts.fingerprints import read_fingerprints, save_fingerprints
@@ -135,6 +136,7 @@ class Plugin:
         self._stopping = StoppingContainers(docker)
         self._shared = SharedNetworks(docker, router, journal, self._restarter.wake)
         self._gateway = GatewayKeeper(docker, journal)
+        self._dns_port = DnsPortReporter(docker, router, self._monitor)
         self._lan_members = LanMembers(docker, journal)
         self._unused_devices = UnusedDevices(router)
         self._cleaner = Cleaner(
@@ -252,6 +254,7 @@ class Plugin:
             root = self._root
             tasks["placements"] = self._placements.watch
             tasks["placed projects"] = self._placements.run
+            tasks["port 53"] = self._dns_port.run
             tasks["problem report"] = self._problems.run
             tasks["registration"] = partial(
                 keep_daemon_registered, options.http_address, "plugin", _describe(options)
@@ -274,6 +277,7 @@ class Plugin:
         self._addresses.resync()
         self._shared.check_again()
         self._placements.check_again()
+        self._dns_port.check_again()
         self._restarter.wake()
 
     def _on_subscribed(self) -> None:
@@ -285,6 +289,7 @@ class Plugin:
         self._subscribed.set()
 
     def _on_event(self, event: Event) -> None:
+        self._dns_port.on_event(event)
         self._registrar.on_event(event)
         self._addresses.on_event(event)
         self._shared.on_event(event)

@@ -80,6 +80,12 @@ def get_dns_listener() -> Call[str]:
     return Call(method="GET", path="/dns-address-port", read=responses.read_text)
 
 
+def put_dns_port(*, is_published: bool) -> Call[None]:
+    """Report whether a container publishes port 53 on all addresses. weaveDNS then frees that port."""
+    form = (("published", "true" if is_published else "false"),)
+    return Call(method="PUT", path="/dns-port", form=form, read=responses.check_present)
+
+
 def get_report(template: str | None = None) -> Call[str]:
     """The report as JSON, or through a Go template."""
     if template is None:

@@ -56,7 +56,8 @@ def test_the_rules_for_a_container_cause_no_full_check(host: Host, change: str, 
 
 def test_the_order_of_our_jumps_is_free_in_the_tables_that_are_not_watched() -> None:
     jumps = [chain for chain in removable_chains() if chain.entered_from and chain.table in UNORDERED_TABLES]
-    assert {chain.position for chain in jumps} == {Position.ANYWHERE}
+    ordered = {chain.name for chain in jumps if chain.position is not Position.ANYWHERE}
+    assert ordered == {"WEAVE-DNS", "WEAVE-DNS-OUT"}  # these need only precede the jumps that Docker appends
 
 
 def test_a_tunnel_that_was_briefly_down_is_noticed(host: Host) -> None:

@@ -79,20 +79,3 @@ def test_names_of_the_lan_and_of_replicas(lan_hosts: tuple[LabHost, LabHost]) ->
     # What Docker 29.0 to 29.2 write after a reload.
     one.run("docker exec on-bridge sh -c 'echo nameserver invalid IP >/etc/resolv.conf'")
     assert _diagnose(one) == ["dns.default ok", "dns.ndots note", "dns.reload failure"]
-
-
-@pytest.mark.night
-def test_container_that_publishes_port_53(host: LabHost) -> None:
-    start(host, "pihole", "-p 53:53/udp -p 53:53/tcp")
-    assert "-p ADDRESS:53:53" in host.sh("weave launch", timeout=300).stderr
-    assert _diagnose(host) == ["dns.port warning"]
-    assert "publish the container's port on another" in host.sh("weave doctor").stdout
-
-    host.run("docker kill pihole && weave launch-router", timeout=300)
-    assert "address already in use" in host.sh("docker start pihole").stderr
-    assert _diagnose(host) == ["dns.port warning"]
-
-    host.run("docker rm pihole")
-    start(host, "pihole", f"-p {host.ip}:53:53/udp -p {host.ip}:53:53/tcp")
-    assert ask(host, a("missing.weave.local.")) == [("NXDOMAIN", [])]
-    assert _diagnose(host) == []

@@ -15,7 +15,7 @@ from weave_cli.attach.bridge import firewall_facts
 from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import DockerError, HostError, WeaveError
 from weave_cli.base.host_port import host_of
-from weave_cli.base.names import DEFAULT_RANGE, DOCKER_GATEWAY_BRIDGE, PLUGIN_DRIVERS, TUNNEL_DEVICE
+from weave_cli.base.names import DEFAULT_RANGE, DNS_PORT, DOCKER_GATEWAY_BRIDGE, PLUGIN_DRIVERS, TUNNEL_DEVICE
 from weave_cli.base.settings import Settings, is_older
 from weave_cli.cli.dns_default.state import read_docker_dns
 from weave_cli.cli.doctor.checks.firewall import check_firewall
@@ -41,8 +41,8 @@ from weave_cli.host.firewall.probes import (
     probe_ports,
 )
 from weave_cli.host.firewall.program_names import find_omitted_suffix
-from weave_cli.host.firewall.recorded_facts import read_peer_sources, with_router_facts
-from weave_cli.host.firewall.rules import DNS_PORT, NAT
+from weave_cli.host.firewall.recorded_facts import has_spare_dns_port, read_peer_sources, with_router_facts
+from weave_cli.host.firewall.rules import NAT
 from weave_cli.host.firewall.saved_rules import find_save_problem
 from weave_cli.host.netlink.interfaces import find_interface_address
 from weave_cli.host.system.own_addresses import is_behind_weave
@@ -83,6 +83,7 @@ def read_firewall(context: CheckContext, *, checks_rules: bool = True) -> Firewa
         clear_sources=context.clear_sources,
         peer_sources=read_peer_sources(listing, listing6),
         dns_listen_address=find_guarded_address(context.report, listing),
+        uses_spare_dns_port=has_spare_dns_port(listing),
     )
     if not context.router_runs:
         expected = with_router_facts(expected, listing, listing6)
@@ -346,7 +347,8 @@ def _probe_dns(context: CheckContext, other_bridges: Sequence[str]) -> Iterator[
     default = _find_local_path(context.settings.docker_bridge)
     if default is None or context.report is None or "DNS" not in context.report:
         return
-    ports = [("udp", DNS_PORT), ("tcp", DNS_PORT)]
+    port = context.report["DNS"].get("SparePort", DNS_PORT)
+    ports = [("udp", port), ("tcp", port)]
     gateway = _find_local_path(DOCKER_GATEWAY_BRIDGE)
     with suppress(HostError):  # already reported through `probe_error`
         result = probe_ports(ports, Path(DOCKER_GATEWAY_BRIDGE, default.own, (gateway or default).other))

@@ -18,6 +18,16 @@ def find_containers_directory(client: Docker) -> Path:
     return Path(f"{HOST_FILES}{directory}") if HOST_FILES.is_dir() else on_host(directory)
 
 
+def read_port_bindings(directory: Path) -> list[tuple[str, str]]:
+    """Return the host's address and port of each `-p`. directory: that of the container."""
+    try:
+        bindings = Json.parse(read_small_file(directory / "hostconfig.json"))["PortBindings"]
+        rows = (row for each in bindings.table().values() if not each.is_null for row in each.elements())
+        return [(row["HostIp"].text(), row["HostPort"].text()) for row in rows]
+    except (OSError, JsonError):  # it has been removed, or has no bindings
+        return []
+
+
 def read_fixed_mac(client: Docker, container_id: str, network: str) -> str:
     """Return the MAC address that was set for one network; empty if there is none, or it cannot be read.
 

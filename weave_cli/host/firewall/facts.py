@@ -41,6 +41,15 @@ class IsolatedExposure(NamedTuple):
         return type(self.cidr)(self.cidr.address, self.cidr.BITS)
 
 
+class DnsRedirection(NamedTuple):
+    """Where weaveDNS listens, and where its clients may send their queries instead."""
+
+    address: str
+    former_addresses: tuple[str, ...] = ()
+    spare_addresses: tuple[str, ...] = ()
+    """The addresses at which it listens on SPARE_DNS_PORT instead of port 53."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FirewallFacts:
     """The inputs of the ruleset. `control_address` is the HTTP API's `address:port`."""
@@ -78,6 +87,10 @@ class FirewallFacts:
     """Where weaveDNS listens, if it has moved from another address."""
     former_dns_addresses: tuple[str, ...] = ()
     """Previous addresses of weaveDNS, which containers may still use."""
+    uses_spare_dns_port: bool = False
+    """Whether weaveDNS listens on SPARE_DNS_PORT, which then needs the same filters as port 53."""
+    spare_dns_addresses: tuple[str, ...] = ()
+    """The addresses whose queries are redirected to that port."""
     clear_sources: tuple[Cidr, ...] | None = None
     """With a password, the subnets that may send unencrypted frames. None if there is no password."""
     peer_sources: tuple[Cidr, ...] = ()

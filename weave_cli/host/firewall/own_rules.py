@@ -12,7 +12,7 @@ from dataclasses import replace
 from weave_cli.base.errors import HostError
 from weave_cli.base.names import BRIDGE, BRIDGE_VETH_PREFIX, DOCKER_GATEWAY_BRIDGE
 from weave_cli.host.firewall.chains import Chain, removable_chains, wanted_chains
-from weave_cli.host.firewall.conntrack import remove_unmasqueraded
+from weave_cli.host.firewall.conntrack import remove_unmasqueraded, remove_unredirected
 from weave_cli.host.firewall.facts import Exposure, FirewallFacts
 from weave_cli.host.firewall.iptables import (
     PROGRAMS,
@@ -65,6 +65,8 @@ def ensure_rules(facts: FirewallFacts, *, ipv6: bool = False) -> bool:
         has_changed = apply_rules(program, replace(facts, has_reject=False))
     if not has_changed:
         return False
+    if facts.spare_dns_addresses and not ipv6:
+        remove_unredirected(facts.spare_dns_addresses)
     for exposure in facts.isolated_exposures:
         if exposure.allow_from and isinstance(exposure.cidr, Cidr6) == ipv6 and find_link(exposure.device):
             remove_unmasqueraded(exposure.cidr)

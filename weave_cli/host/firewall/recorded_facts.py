@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import replace
 
-from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, TUNNEL_DEVICE
+from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, SPARE_DNS_PORT, TUNNEL_DEVICE
 from weave_cli.host.firewall.facts import FirewallFacts, IsolatedExposure
 from weave_cli.net.addresses import Cidr, Cidr6, parse_any_cidr
 
@@ -28,6 +28,7 @@ def with_router_facts(
         facts = replace(facts, mesh_address=address)
     for address in find(r"WEAVE-DNS-GUARD ! -d (\S+)/32 -j RETURN"):
         facts = replace(facts, dns_listen_address=address)
+    facts = replace(facts, uses_spare_dns_port=has_spare_dns_port(listing))
     facts = replace(facts, isolated_exposures=_read_isolated_exposures((*listing, *listing6)))
     facts = replace(facts, peer_sources=read_peer_sources(listing, listing6))
     facts = replace(facts, network_subnets=read_network_subnets((*listing, *listing6)))
@@ -86,6 +87,12 @@ def read_admitted(subnet: Cidr, listing: Sequence[str]) -> tuple[Cidr, ...]:
 def has_admission_rules(listing: Sequence[str]) -> bool:
     """Whether `read_admitted` can tell anything. It cannot after a flush."""
     return "-A WEAVE-ADMITTED -j DROP" in listing
+
+
+def has_spare_dns_port(listing: Sequence[str]) -> bool:
+    """Recover `uses_spare_dns_port` from the output of `iptables -S`."""
+    ending = f" --dport {SPARE_DNS_PORT} -j ACCEPT"
+    return any(line.startswith("-A WEAVE-FROM-CONTAINERS ") and line.endswith(ending) for line in listing)
 
 
 def drops_strays(listing: Sequence[str]) -> bool:

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from weave_cli.base.host_port import split_host_port
-from weave_cli.base.names import BRIDGE, DOCKER_GATEWAY_BRIDGE
+from weave_cli.base.names import BRIDGE, DNS_PORT, DOCKER_GATEWAY_BRIDGE, SPARE_DNS_PORT
 from weave_cli.host.firewall.facts import FirewallFacts, IsolatedExposure
 from weave_cli.net.addresses import Cidr, Cidr6, format_address, is_ipv6
 from weave_cli.net.networks import ADMITTED_MARK
@@ -20,7 +20,13 @@ def list_values(facts: FirewallFacts, *, ipv6: bool) -> dict[str, object]:
     """Return the attributes of the classes below, by name. Raises TypeError if two of them share a name."""
     if ipv6:  # the kernel drops outside packets to ::1, and the guarded address of weaveDNS is IPv4
         facts = replace(
-            facts, control_address="", dns_listen_address="", dns_address="", former_dns_addresses=()
+            facts,
+            control_address="",
+            dns_listen_address="",
+            dns_address="",
+            former_dns_addresses=(),
+            uses_spare_dns_port=False,
+            spare_dns_addresses=(),
         )
     return dict(
         **vars(_Bridges(facts, ipv6)),
@@ -60,7 +66,11 @@ class _Ports:
         self.ipv6: bool = ipv6
         self.protocol: list[str] = ["udp", "tcp"]
         self.dns: list[str] = facts.dns_listen_address.split()
-        self.moved_dns: list[str] = facts.dns_address.split()
+        suffix = f":{SPARE_DNS_PORT}" if facts.uses_spare_dns_port else ""
+        self.moved_dns: list[str] = [address + suffix for address in facts.dns_address.split()]
+        self.dns_port: list[int] = [DNS_PORT, SPARE_DNS_PORT] if facts.uses_spare_dns_port else [DNS_PORT]
+        self.spare_dns: list[str] = list(facts.spare_dns_addresses)
+        self.spare_dns_port: int = SPARE_DNS_PORT
         self.former_dns: list[str] = list(facts.former_dns_addresses)
 
         api_host, api_port = split_host_port(facts.control_address)

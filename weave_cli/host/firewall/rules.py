@@ -16,12 +16,11 @@ from __future__ import annotations
 
 from typing import Final
 
-DNS_PORT: Final = 53
 FILTER = "filter"
 MANGLE = "mangle"
 NAT = "nat"
 RAW = "raw"
-#: Our jumps in these tables may be anywhere among the rules of other programs.
+#: Our jumps in these tables may be anywhere, or need only precede those of Docker, which appends its own.
 UNORDERED_TABLES: Final = (NAT, RAW)
 
 RULES: Final = """
@@ -121,8 +120,8 @@ RULES: Final = """
 
 :WEAVE-EXPOSED-DNS  if admitted
 -L INPUT -j WEAVE-EXPOSED-DNS
--A WEAVE-EXPOSED-DNS {admitted.match}-d {admitted.host} ! -i weave+ -p {protocol} -m {protocol} --dport 53 \
--j ACCEPT
+-A WEAVE-EXPOSED-DNS {admitted.match}-d {admitted.host} ! -i weave+ -p {protocol} -m {protocol} \
+--dport {dns_port} -j ACCEPT
 
 :WEAVE-FROM-CONTAINERS
 -A WEAVE-FROM-CONTAINERS -i weaveex-+ -j WEAVE-MESH-PORTS  if own_interface
@@ -131,9 +130,10 @@ RULES: Final = """
 -A WEAVE-FROM-CONTAINERS -i weave-wg -j DROP
 -A WEAVE-FROM-CONTAINERS -i weavebr-+ -j DROP
 # Containers on plugin networks send outbound traffic, including DNS queries, through the gateway bridge.
--A WEAVE-FROM-CONTAINERS -i {default_bridge} -p {protocol} -m {protocol} --dport 53 -j ACCEPT  if ipv4
+-A WEAVE-FROM-CONTAINERS -i {default_bridge} -p {protocol} -m {protocol} --dport {dns_port} -j ACCEPT  if ipv4
 # The proxy also attaches containers of Docker's other networks, and weaveDNS is their only resolver.
--A WEAVE-FROM-CONTAINERS -d {dns}/32 -i {user_bridge} -p {protocol} -m {protocol} --dport 53 -j ACCEPT
+-A WEAVE-FROM-CONTAINERS -d {dns}/32 -i {user_bridge} -p {protocol} -m {protocol} --dport {dns_port} \
+-j ACCEPT
 
 # Control, sleeve and VXLAN ports. Declared after the chains that jump to it, so that it can be removed.
 :WEAVE-MESH-PORTS
@@ -167,10 +167,10 @@ RULES: Final = """
 -A WEAVE-DNS-GUARD ! -d {dns}/32 -j RETURN
 -A WEAVE-DNS-GUARD -i lo -j RETURN
 -A WEAVE-DNS-GUARD -i {bridge} -j RETURN
--A WEAVE-DNS-GUARD -i {foreign_bridge} -p {protocol} -m {protocol} --dport 53 -j DROP
+-A WEAVE-DNS-GUARD -i {foreign_bridge} -p {protocol} -m {protocol} --dport {dns_port} -j DROP
 # A new Docker network works before the router has seen it.
 -A WEAVE-DNS-GUARD -i br-+ -j RETURN
--A WEAVE-DNS-GUARD -p {protocol} -m {protocol} --dport 53 -j DROP
+-A WEAVE-DNS-GUARD -p {protocol} -m {protocol} --dport {dns_port} -j DROP
 
 *mangle
 # deploy/systemd/boot_guard.py creates this chain at boot, and WEAVE-STRAY replaces it.
@@ -212,12 +212,21 @@ RULES: Final = """
 -A WEAVE ! -s {masqueraded} -d {masqueraded} -j MASQUERADE
 -A WEAVE -s {masqueraded} ! -d {masqueraded} -j MASQUERADE
 
-# Only for traffic from containers: for the host and others, that address may belong to another machine.
 :WEAVE-DNS  if moved_dns
 -A PREROUTING -j WEAVE-DNS
+# Docker's rule for a published port 53 matches all of the host's addresses.
+-I PREROUTING -j WEAVE-DNS  if spare_dns
+-A WEAVE-DNS -d {spare_dns}/32 -p {protocol} -m {protocol} --dport 53 -m addrtype --dst-type LOCAL \
+-j DNAT --to-destination {spare_dns}:{spare_dns_port}
+# Only for traffic from containers: for the host and others, a former address may belong to another machine.
 -A WEAVE-DNS -i {foreign_bridge} -j RETURN
 -A WEAVE-DNS -d {former_dns}/32 -i {dns_client_bridge} -p {protocol} -m {protocol} --dport 53 \
 -j DNAT --to-destination {moved_dns}
+
+:WEAVE-DNS-OUT  if spare_dns
+-I OUTPUT -j WEAVE-DNS-OUT
+-A WEAVE-DNS-OUT -d {spare_dns}/32 -p {protocol} -m {protocol} --dport 53 -m addrtype --dst-type LOCAL \
+-j DNAT --to-destination {spare_dns}:{spare_dns_port}
 
 # Hosts with trusted subnets use a different VXLAN port than those without, and each sends to its own port.
 :WEAVE-TUNNEL  if tunnel

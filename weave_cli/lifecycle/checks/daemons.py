@@ -33,6 +33,7 @@ from weave_cli.engine.connection.client import Docker, docker_errors, read_engin
 from weave_cli.host.firewall import common_ports
 from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.system import systemd
+from weave_cli.lifecycle.checks.name_server import check_name_server
 from weave_cli.lifecycle.checks.only_networks import check_unused
 from weave_cli.lifecycle.checks.ports import NeededPort, list_needed_ports
 from weave_cli.lifecycle.checks.proxy import list_proxy_ports, resolve_proxy
@@ -151,6 +152,10 @@ def check_daemon(
         ):
             check_unused(client, parse_only_networks(listed))
         _check_range(host, options.get(flags.IPALLOC_RANGE), state, reporter)
+        is_first = not active and "router" not in state.config.daemons
+        is_on_bridge = not (options.has(flags.NO_DNS) or options.has(flags.DNS_LISTEN_ADDRESS))
+        if is_first and is_on_bridge and (address := find_dns_address(effective.docker_bridge)):
+            check_name_server(client, address)
     describe_daemon(component, config, settings)
     own = {
         (port.protocol, port.port) for values in active for port in _list_ports(component, values, settings)
@@ -204,6 +209,7 @@ def _list_ports(component: Component, values: Values, settings: Settings) -> Ite
             settings.http_address,
             None if options.has(flags.NO_DNS) else dns_address,
             mesh_address=options.get(flags.HOST),
+            is_dns_on_bridge=not options.get(flags.DNS_LISTEN_ADDRESS),
         )
 
 

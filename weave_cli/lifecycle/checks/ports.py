@@ -8,7 +8,7 @@ from typing import Final, Literal, NamedTuple
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_port import join_host_port, parse_host_port
-from weave_cli.host.system.listeners import INVISIBLE_OWNER, find_listener
+from weave_cli.host.system.listeners import INVISIBLE_OWNER, find_listener, list_listeners
 from weave_cli.net.addresses import Cidr
 from weave_cli.net.overlays import choose_ports, list_kernel_ports
 from weave_cli.router_api.report.exposures import DNSMASQ_BINDING, DNSMASQ_FILE
@@ -24,6 +24,7 @@ class NeededPort(NamedTuple):
     """A port that the router listens on; address: None for all addresses.
 
     remedy: what the user can do if the port is in use. is_optional: the router works without it.
+    has_spare: the router uses another port if a container publishes this one on all addresses.
     """
 
     protocol: Protocol
@@ -32,6 +33,7 @@ class NeededPort(NamedTuple):
     purpose: str
     remedy: str
     is_optional: bool = False
+    has_spare: bool = False
 
 
 def list_needed_ports(
@@ -41,6 +43,7 @@ def list_needed_ports(
     clear_sources: Sequence[Cidr] | None = None,
     *,
     mesh_address: str | None = None,
+    is_dns_on_bridge: bool = False,
 ) -> Iterator[NeededPort]:
     """Yield all ports of the router. mesh_address: the address for peer connections; None for all.
 
@@ -59,7 +62,17 @@ def list_needed_ports(
     if dns_address is not None:
         dns_host, dns_port = parse_host_port(dns_address, default_port=53)
         for protocol in _PROTOCOLS:
-            yield NeededPort(protocol, dns_port, dns_host, "weaveDNS", "launch with --no-dns")
+            remedy = "launch with --no-dns"
+            yield NeededPort(protocol, dns_port, dns_host, "weaveDNS", remedy, has_spare=is_dns_on_bridge)
+
+
+def uses_spare(needed: NeededPort, owner: str) -> bool:
+    """Whether the router avoids this owner of the port. Any other may be serving containers on purpose."""
+    return (
+        needed.has_spare
+        and owner.startswith(PORT_PUBLISHERS)
+        and any(ip.is_unspecified and port == needed.port for ip, port in list_listeners(needed.protocol))
+    )
 
 
 def advise_on_dnsmasq(needed: NeededPort, owner: str) -> str | None:
@@ -79,7 +92,7 @@ def check_port(needed: NeededPort) -> None:
     address = needed.address
     owner = find_listener(protocol, port, address)
     # A UDP socket without a process belongs to the VXLAN device that a stopped router leaves behind.
-    if owner is not None and not (protocol == "udp" and owner == INVISIBLE_OWNER):
+    if owner and not (protocol == "udp" and owner == INVISIBLE_OWNER) and not uses_spare(needed, owner):
         endpoint = (
             f"port {port}/{protocol}" if address is None else f"{join_host_port(address, port)}/{protocol}"
         )

@@ -24,7 +24,7 @@ from weave_cli.host.changes import (
 )
 from weave_cli.host.devices.bridge import announce_exposed
 from weave_cli.host.devices.bridge_ports import adjust_mtus, is_larger_guest, open_device_events, read_changed
-from weave_cli.host.firewall.facts import Exposure, FirewallFacts, IsolatedExposure
+from weave_cli.host.firewall.facts import DnsRedirection, Exposure, FirewallFacts, IsolatedExposure
 from weave_cli.host.firewall.iptables import has_legacy_tables
 from weave_cli.host.netlink.ip_sockets import has_ipv6
 from weave_cli.host.netlink.route_conflicts import changes_routed
@@ -118,20 +118,24 @@ class HostUpkeep:
                 if subnets and any(not data or changes_routed(data, subnets) for data in datagrams):
                     await self._change_firewall(lambda facts: facts)
 
-    async def redirect_dns(self, address: str, former: tuple[str, ...]) -> None:
-        """Block other hosts' queries to weaveDNS's `address`, and redirect those to its `former` addresses.
-
-        Raises HostError.
-        """
+    async def redirect_dns(self, redirection: DnsRedirection) -> None:
+        """Block other hosts' queries to weaveDNS, and redirect those of its clients. Raises HostError."""
+        address, former, on_spare_port = redirection
         async with self._changing:
             # Recorded first, so that a later check adds the guard if this call fails.
             is_guarded = self._config.firewall.dns_listen_address == address
             self._config = replace(
                 self._config, firewall=replace(self._config.firewall, dns_listen_address=address)
             )
-        if former or self._config.firewall.dns_address:
+        if former or on_spare_port or self._config.firewall.dns_address:
             await self._change_firewall(
-                lambda facts: replace(facts, dns_address=address, former_dns_addresses=former)
+                lambda facts: replace(
+                    facts,
+                    dns_address=address,
+                    former_dns_addresses=former,
+                    uses_spare_dns_port=bool(on_spare_port),
+                    spare_dns_addresses=on_spare_port,
+                )
             )
         elif not is_guarded:
             await self._change_firewall(lambda facts: facts)

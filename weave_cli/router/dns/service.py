@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 
 from weave_cli.base.names import EXPOSE_OWNER, EXTERN_OWNER
 from weave_cli.host.devices.container_links import map_container_addresses
@@ -33,6 +33,8 @@ class NameRecordService:
         persistent: PersistentNames,
         former: RecoveringNames,
         containers: RecordReplicator,
+        *,
+        set_port_published: Callable[[bool], Awaitable[None]],
     ) -> None:
         """Create the service for a registry and its DNS server.
 
@@ -45,6 +47,7 @@ class NameRecordService:
         self._clock = clock
         self._pump = pump
         self.server = server
+        self.set_port_published = set_port_published
 
     @property
     def domain(self) -> str:

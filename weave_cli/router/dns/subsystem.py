@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import asyncio
 import socket
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
+from weave_cli.base.escaping import escape_line
 from weave_cli.base.names import HOST_LINK_PREFIX, PeerName, host_link
 from weave_cli.host.devices.veth import is_link_present
+from weave_cli.host.firewall.facts import DnsRedirection
 from weave_cli.host.system.host_names import follow_replaced_servers
 from weave_cli.router.context import RouterContext, Subsystem
 from weave_cli.router.dns.late_addresses import may_come_later
@@ -37,12 +38,9 @@ class DnsSubsystem(Subsystem):
         context: RouterContext,
         listen: tuple[str, int],
         *,
-        redirect: Callable[[str, tuple[str, ...]], Awaitable[None]],
+        redirect: Callable[[DnsRedirection], Awaitable[None]],
     ) -> None:
-        """Build the parts of weaveDNS, and restore the previous run's names and records.
-
-        `redirect(address, former)` redirects queries from former addresses of weaveDNS to the current one.
-        """
+        """Build the parts of weaveDNS, and restore the previous run's names and records."""
         options = context.options
         store = context.store
         clock = context.clock
@@ -83,17 +81,27 @@ class DnsSubsystem(Subsystem):
             # On Docker's bridge, the firewall blocks other machines.
             may_recurse=(lambda client: True) if follows_bridge else recursion.allows,
         )
-        self._follower: DnsAddressFollower | None = None
-        if follows_bridge:
-            self._follower = DnsAddressFollower(self.server, options.docker_bridge, store, redirect=redirect)
+        bridge = options.docker_bridge if follows_bridge else None
+        self.follower = DnsAddressFollower(self.server, bridge, store, redirect=redirect)
         self.service = NameRecordService(
-            self.registry, self.server, clock, context.pump.run, PersistentNames(store), names, records
+            self.registry,
+            self.server,
+            clock,
+            context.pump.run,
+            PersistentNames(store),
+            names,
+            records,
+            set_port_published=self.follower.set_published,
         )
         self.channels = {CHANNEL: self.registry, CHANNEL6: self.registry.ipv6, RECORD_CHANNEL: records}
         self.timers = (self.registry, records)
 
     def add_to(self, report: Report) -> None:
         report["DNS"] = report_names(self.registry, self.server, self.records.table)
+        if self.server.spare_port:
+            report["DNS"]["SparePort"] = self.server.spare_port
+        if self.follower.error:
+            report["DNS"]["Error"] = escape_line(self.follower.error)
         if former := self.records.list_former():
             report["DNS"]["FormerContainers"] = report_containers(former)
         if self._context.limit.names:
@@ -107,10 +115,7 @@ class DnsSubsystem(Subsystem):
 
     async def start(self) -> None:
         """Start serving. Raises HostError if weaveDNS cannot listen."""
-        if self._follower:
-            await self._follower.start()
-        else:
-            await asyncio.to_thread(self.server.start)
+        await self.follower.start(resumes=self._context.resumes)
 
     def save(self) -> None:
         """Save snapshots for the next run. Call this before connections close, which removes peers' names."""
@@ -124,10 +129,7 @@ class DnsSubsystem(Subsystem):
     async def stop(self) -> None:
         for callback in self.on_stop:
             callback()
-        if self._follower:
-            await self._follower.stop()
-        else:
-            await asyncio.to_thread(self.server.stop)
+        await self.follower.stop()
 
 
 def _list_container_interfaces() -> list[str]:

@@ -15,7 +15,7 @@ from typing import Final
 
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_port import WILDCARDS
-from weave_cli.host.firewall.rules import DNS_PORT
+from weave_cli.base.names import DNS_PORT
 from weave_cli.net.addresses import Cidr, format_address
 from weave_cli.router.dns.registry.resolution import UNKNOWN_CLIENT, Client, Question, Resolution
 from weave_cli.router.dns.server.dispatch import QueryDispatcher
@@ -44,7 +44,7 @@ class _HostNames(NetworkNames):
 class _Listener:
     _server: asyncio.Server
 
-    def __init__(self, dns: DnsSubsystem, cidrs: Addresses) -> None:
+    def __init__(self, dns: DnsSubsystem, cidrs: Addresses, port: int) -> None:
         responder = AuthoritativeResponder(
             _HostNames(dns.resolver, [cidr.subnet for cidr in cidrs]),
             domain=dns.registry.domain,
@@ -56,7 +56,7 @@ class _Listener:
         upstream = Upstream()
         self._dispatcher = QueryDispatcher(responder, upstream)
         self._streams = StreamService(responder, upstream, lambda _: UNKNOWN_CLIENT, lambda _: True)
-        self._udp, self._tcp = take_exposed_sockets(format_address(cidrs[0].address), DNS_PORT)
+        self._udp, self._tcp = take_exposed_sockets(format_address(cidrs[0].address), port)
 
     async def start(self) -> None:
         self._server = await self._streams.listen(self._tcp)
@@ -89,6 +89,7 @@ class DnsListeners:
     def __init__(self, dns: DnsSubsystem) -> None:
         self._dns = dns
         self._listeners: dict[Addresses, _Listener] = {}
+        self._port = DNS_PORT
         self.errors: dict[Addresses, str] = {}
         self._is_stopped = False
 
@@ -102,19 +103,22 @@ class DnsListeners:
     async def update(self, wanted: Collection[Addresses]) -> None:
         if self._is_stopped:
             return
-        for cidrs in self._listeners.keys() - wanted:
+        port = self._dns.server.spare_port or DNS_PORT
+        for cidrs in self._listeners.keys() - (wanted if port == self._port else ()):
             self._listeners.pop(cidrs).close()
+        self._port = port
         errors = {}
         for cidrs in wanted:
             if not self.is_serving(cidrs):
                 try:
-                    listener = _Listener(self._dns, cidrs)
+                    listener = _Listener(self._dns, cidrs, port)
                 except HostError as error:
                     errors[cidrs] = error.message
                 else:
                     await listener.start()
                     self._listeners[cidrs] = listener
         self.errors = errors
+        self._dns.follower.set_exposed([format_address(cidrs[0].address) for cidrs in self._listeners])
 
     def is_serving(self, cidrs: Addresses) -> bool:
         """Whether a listener, or the main server, responds at the first address."""

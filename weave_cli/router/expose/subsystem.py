@@ -71,6 +71,8 @@ class ExposeSubsystem(Subsystem):
         self._addresses = HostAddresses(allocator)
         self._dns = dns
         self._listeners = DnsListeners(dns) if dns else None
+        if dns:
+            dns.follower.on_port_change.append(self._update_listeners)
         self._stored = decode_stored(context.store.find_text(_KEY) or "{}")
         self._links: dict[str, ExposureLink] = {}
         self._datapath.filters.follow_exposures(self._links.values)

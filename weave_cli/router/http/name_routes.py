@@ -34,6 +34,7 @@ class NameRoutes:
             web.get("/domain", self.domain, allow_head=False),
             web.get("/dns-address", self.address, allow_head=False),
             web.get("/dns-address-port", self.address_port, allow_head=False),
+            web.put("/dns-port", self.put_port),
             web.get("/name", self.records, allow_head=False),
             web.put("/name/{container}/{ip}", self.add),
             web.delete("/name", self.remove),
@@ -53,6 +54,10 @@ class NameRoutes:
 
     async def address_port(self, _request: web.Request) -> web.Response:
         return text_response(self._names.server.endpoint)
+
+    async def put_port(self, request: web.Request) -> web.Response:
+        await self._names.set_port_published(read_flag(await read_form(request), "published"))
+        return web.Response(status=204)
 
     async def records(self, request: web.Request) -> web.Response:
         if not accepts_json(request):

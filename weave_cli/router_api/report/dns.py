@@ -59,6 +59,10 @@ class Dns(TypedDict):
     Domain: str
     Upstream: list[str]
     Address: str
+    SparePort: NotRequired[int]
+    """The port of the sockets, if the firewall redirects the queries for `Address` to it."""
+    Error: NotRequired[str]
+    """Why weaveDNS does not respond."""
     TTL: int
     Entries: list[DnsEntry] | None
     Containers: NotRequired[list[DnsContainer]]

@@ -95,6 +95,8 @@ def list_local_problems(report: Report) -> Iterator[str]:
     yield from map(describe_conflict, report["Router"].get("NameConflicts", ()))
     if not report["Router"].get("IsAdmitted", True):
         yield describe_revocation(report.get("OnlyNetworks", ()))
+    if "DNS" in report and (error := report["DNS"].get("Error")):
+        yield f"containers cannot resolve weave's names: {error}; {_SEE_DOCTOR}"
     if "Storage" in report:
         yield describe_storage(report["Storage"])
     yield from describe_device_problems(report.get("DeviceProblems", ()))

@@ -28,6 +28,7 @@ RECORDED = {
     "mesh_port": st.integers(1, 65533),
     "mesh_address": st.sampled_from([None, "::", "0.0.0.0", "10.0.0.1", "fd00::1", "fe80::1%eth0"]),
     "dns_listen_address": st.just("") | _DNS_ADDRESSES,
+    "uses_spare_dns_port": st.booleans(),
     "network_subnets": _tuples(_CIDRS.map(lambda cidr: cidr.subnet)),
     "clear_sources": st.none() | _SOURCES,
     "peer_sources": _SOURCES,
@@ -50,10 +51,11 @@ KNOWN_TO_COMMANDS = {
     "has_mangle": st.booleans(),
     "has_reject": st.booleans(),
 }
-#: Commands remove the chain WEAVE-DNS, which redirects queries to a weaveDNS that is not running.
+#: Commands remove the chains WEAVE-DNS and WEAVE-DNS-OUT, which lead to a weaveDNS that is not running.
 LOST = {
     "dns_address": st.just("") | _DNS_ADDRESSES,
     "former_dns_addresses": _tuples(_DNS_ADDRESSES),
+    "spare_dns_addresses": _tuples(_DNS_ADDRESSES),
 }
 
 

@@ -43,7 +43,11 @@ def test_recovered_facts_give_the_same_rules_except_for_dns_redirection(facts: F
     listings = list_rules(facts), list_rules(facts, ipv6=True)
     recovered = with_router_facts(as_known_to_commands(facts), *listings)
     for ipv6 in (False, True):
-        expected = tuple(chain for chain in wanted_chains(facts, ipv6=ipv6) if chain.name != "WEAVE-DNS")
+        expected = tuple(
+            chain
+            for chain in wanted_chains(facts, ipv6=ipv6)
+            if chain.name not in ("WEAVE-DNS", "WEAVE-DNS-OUT")
+        )
         assert wanted_chains(recovered, ipv6=ipv6) == expected
 
 

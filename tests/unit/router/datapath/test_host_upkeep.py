@@ -15,7 +15,7 @@ import pytest
 from tests.fakes.until import until
 from weave_cli.base.errors import HostError
 from weave_cli.daemon.supervision import supervise
-from weave_cli.host.firewall.facts import Exposure, FirewallFacts
+from weave_cli.host.firewall.facts import DnsRedirection, Exposure, FirewallFacts
 from weave_cli.host.network import HostNetwork, HostNetworkConfig
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.router.datapath import host_upkeep
@@ -171,7 +171,7 @@ async def test_a_new_dns_address_is_guarded_at_once(monkeypatch: pytest.MonkeyPa
     upkeep = make_upkeep()
     await upkeep.prepare()
     for _ in range(2):
-        await upkeep.redirect_dns("172.17.0.1", ())
+        await upkeep.redirect_dns(DnsRedirection("172.17.0.1"))
         assert applied == ["", "172.17.0.1"]
 
 
@@ -186,7 +186,9 @@ async def test_concurrent_firewall_changes_both_apply(monkeypatch: pytest.Monkey
     monkeypatch.setattr(host_upkeep, "ensure_network", ensure)
     upkeep, exposures = make_upkeep(), (Exposure(parse_cidr("10.32.0.9/12")),)
     await upkeep.prepare()
-    await asyncio.gather(upkeep.redirect_dns("172.18.0.1", ("172.17.0.1",)), upkeep.set_exposures(exposures))
+    await asyncio.gather(
+        upkeep.redirect_dns(DnsRedirection("172.18.0.1", ("172.17.0.1",))), upkeep.set_exposures(exposures)
+    )
     assert (applied[-1].former_dns_addresses, applied[-1].exposures) == (("172.17.0.1",), exposures)
 
 

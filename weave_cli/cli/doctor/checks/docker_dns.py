@@ -24,19 +24,32 @@ _NDOTS_EFFECT: Final = "Docker then does not forward names without a dot, such a
 
 
 def check_published_port(
-    containers: Iterable[ContainerDetails], address: str, port: int
+    containers: Iterable[ContainerDetails], address: str, port: int, *, has_spare: bool
 ) -> Iterator[Finding]:
-    """Find containers that have the address and port of weaveDNS, or failed to start for lack of them."""
+    """Find containers that have the address and port of weaveDNS, or failed to start for lack of them.
+
+    has_spare: weaveDNS uses another port for a container that publishes this one on all addresses.
+    """
     for details in containers:
         state = details["State"]
         name = details["Name"].removeprefix("/")
+        has_failed = f":{port}:" in state["Error"] or f":{port}/" in state["Error"]
         # Only a running container shows the address that Docker's default stands for.
         published = details["NetworkSettings"].get("Ports") or details["HostConfig"].get("PortBindings") or {}
-        if (state["Running"] or f":{port}:" in state["Error"] or f":{port}/" in state["Error"]) and any(
-            binding["HostPort"] == str(port)
-            and (address in WILDCARDS or binding["HostIp"] in ("", "0.0.0.0", address))
-            for bindings in published.values()
-            for binding in bindings or ()
+        rows = (row for bindings in published.values() for row in bindings or ())
+        addresses = {row["HostIp"] or "0.0.0.0" for row in rows if row["HostPort"] == str(port)}
+        if has_spare and "0.0.0.0" in addresses:
+            if has_failed and not state["Running"]:
+                yield warning(
+                    "dns.port",
+                    f"container {name} could not start, because port {port} was in use",
+                    why="another program has it, or weaveDNS did not free it in time",
+                    fix=advise(
+                        f"Start the container again. If that fails, find the program: ss -lntup sport {port}"
+                    ),
+                )
+        elif (state["Running"] or has_failed) and addresses & (
+            {address, "0.0.0.0"} if address not in WILDCARDS else addresses
         ):
             yield warning(
                 "dns.port",

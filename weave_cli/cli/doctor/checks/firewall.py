@@ -24,7 +24,6 @@ from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
 from weave_cli.cli.doctor.firewall_state import FirewallState
 from weave_cli.host.firewall import saved_rules
 from weave_cli.host.firewall.probe_results import BridgeProbe, PortProbe
-from weave_cli.host.firewall.rules import DNS_PORT
 
 _JUMP: Final = re.compile(r"-(?:D|I|A) \S+ (?:\d+ )?-j WEAVE\S*")
 #: A rule that an operator added as an exception to the FORWARD policy.
@@ -211,7 +210,7 @@ def _check_dns(state: FirewallState) -> Iterator[Finding]:
         message = (
             f"{culprit} blocks queries from containers to weaveDNS: {format_ports(ports)} on {probe.device}"
         )
-        if ("udp", DNS_PORT) not in ports:
+        if all(protocol != "udp" for protocol, _ in ports):
             yield note("firewall.dns", message, why="containers cannot receive long answers", fix=fix)
         elif probe.device == DOCKER_GATEWAY_BRIDGE:
             yield failure("firewall.dns", message, why="containers cannot find each other by name", fix=fix)

@@ -10,9 +10,9 @@ from typing import Final
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError, UsageError
 from weave_cli.base.fixes import Fix, advise
-from weave_cli.base.host_port import host_of, join_host_port
+from weave_cli.base.host_port import host_of, join_host_port, parse_host_port
 from weave_cli.base.host_text import read_host_text
-from weave_cli.base.names import DEFAULT_RANGE, find_network_id
+from weave_cli.base.names import DEFAULT_RANGE, SPARE_DNS_PORT, find_network_id
 from weave_cli.base.settings import MIN_KERNEL_VERSION, is_older
 from weave_cli.cli.doctor.checks.subnets import advise_on_removal, check_subnets, list_host_routes
 from weave_cli.cli.doctor.context import CheckContext, DockerRequiredError
@@ -28,7 +28,7 @@ from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.system.listeners import find_listener, find_owner
 from weave_cli.host.system.modules import advise_on_modules
 from weave_cli.host.system.user_namespace import PASS_TUN_ADVICE, is_in_user_namespace
-from weave_cli.lifecycle.checks.ports import PORT_PUBLISHERS, advise_on_dnsmasq, list_needed_ports
+from weave_cli.lifecycle.checks.ports import PORT_PUBLISHERS, advise_on_dnsmasq, list_needed_ports, uses_spare
 from weave_cli.net.addresses import Cidr, is_in_subnets, parse_cidr
 from weave_cli.router_api.report.advice import advise_on_wireguard
 from weave_cli.router_api.report.decisions import advise_on_starting_over
@@ -92,8 +92,11 @@ def check_ports(context: CheckContext) -> Iterator[Finding]:
         dns_address = flags.DNS_LISTEN_ADDRESS.get(stored)
         dns_address = dns_address or find_dns_address(context.settings.docker_bridge)
         dns_address = None if flags.NO_DNS in stored else dns_address
+    elif dns := context.report.get("DNS"):
+        host, dns_port = parse_host_port(dns["Address"])
+        dns_address = join_host_port(host, dns.get("SparePort", dns_port))
     else:
-        dns_address = context.report["DNS"]["Address"] if "DNS" in context.report else None
+        dns_address = None
     name = context.settings.router_container
     restart = format_restart(context.router, name)
     for needed in list_needed_ports(
@@ -102,6 +105,7 @@ def check_ports(context: CheckContext) -> Iterator[Finding]:
         dns_address,
         context.clear_sources,
         mesh_address=flags.HOST.get(stored),
+        is_dns_on_bridge=context.report is None and not flags.DNS_LISTEN_ADDRESS.get(stored),
     ):
         code = f"ports.{needed.protocol}-{needed.purpose.split()[-1].lower()}"
         port = needed.port if needed.address is None else join_host_port(needed.address, needed.port)
@@ -113,6 +117,8 @@ def check_ports(context: CheckContext) -> Iterator[Finding]:
         is_kernel_socket = process is None and needed.protocol == "udp"
         if (owner is None or is_kernel_socket) and not context.router_runs:
             yield ok(code, f"{label} is free")
+        elif owner and uses_spare(needed, str(owner)):
+            yield ok(code, f"{label} is published by a container, so weaveDNS will use port {SPARE_DNS_PORT}")
         elif owner is None and needed.is_optional:
             yield note(
                 code,

@@ -61,7 +61,8 @@ def check_resolvers(context: CheckContext) -> Iterator[Finding]:
     rows = list_container_rows(context.docker, all=True)
     containers = inspect_rows(context.docker, rows).details
     if listener := _find_listener(context, dns, address):
-        yield from docker_dns.check_published_port(containers, *listener)
+        has_spare = not flags.DNS_LISTEN_ADDRESS.get(context.config.values("router"))
+        yield from docker_dns.check_published_port(containers, *listener, has_spare=has_spare)
     resolv_confs = {
         details["Name"].removeprefix("/"): read_resolv_conf(details)
         for details in containers

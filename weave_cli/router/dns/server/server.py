@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from weave_cli.base.host_port import WILDCARDS, join_host_port
+from weave_cli.base.names import DNS_PORT
 from weave_cli.daemon.event_loop import run_event_loop
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.system.host_names import read_resolv_conf
@@ -34,7 +35,6 @@ from weave_cli.router.dns.server.upstream import RESPONSE_TIMEOUT_S, Upstream, r
 
 log = logging.getLogger(__name__)
 
-_DNS_PORT: Final = 53
 _WAKE_LIMIT_S: Final = 3.0
 
 
@@ -56,7 +56,7 @@ class DnsServer:
         resolv_conf: str | Path = "/etc/resolv.conf",
         read_replaced: Callable[[], Sequence[str]] = tuple,
         response_timeout_s: float = RESPONSE_TIMEOUT_S,
-        upstream_port: int = _DNS_PORT,
+        upstream_port: int = DNS_PORT,
         freebind: bool = False,
         is_complete: Callable[[], bool],
         may_recurse: Callable[[Any], bool],
@@ -73,6 +73,8 @@ class DnsServer:
         self._may_recurse = may_recurse
         self.listen_address = listen_address
         self.port = port
+        self.spare_port: int | None = None
+        """The port on which `start` listens instead, while the firewall redirects queries from `port`."""
         self.ttl = ttl
         self._registry = registry
         self._responder = DnsResponder(
@@ -92,18 +94,18 @@ class DnsServer:
 
     @property
     def endpoint(self) -> str:
-        """The listen address and port, as ADDRESS:PORT."""
+        """The address and port to which clients send, as ADDRESS:PORT."""
         return join_host_port(self.listen_address, str(self.port))
 
     def start(self) -> None:
         """Listen and serve. Raises HostError, which names the address and any process that is using it."""
         assert self._running is None, "started twice"
         upstream = Upstream(self.loops, port=self._upstream_port, response_timeout_s=self._response_timeout_s)
-        sockets = take_sockets(self.listen_address, self.port, freebind=self._freebind)
+        sockets = take_sockets(self.listen_address, self.spare_port or self.port, freebind=self._freebind)
         self._running = _RunningServer(sockets, self._registry, self._responder, upstream, self._may_recurse)
-        self.port = self._running.port
+        self.port = self.port or self._running.port
         self._running.start()
-        log.info("weaveDNS listens on %s", self.endpoint)
+        log.info("weaveDNS listens on %s", join_host_port(self.listen_address, self._running.port))
 
     def stop(self) -> None:
         """Close the sockets and join the threads, without waiting for pending queries."""
@@ -121,7 +123,7 @@ class DnsServer:
 
     def _is_ours(self, server: str) -> bool:
         """Whether a query to that server would come back to us."""
-        if self.listen_address in WILDCARDS and self.port == _DNS_PORT:
+        if self.listen_address in WILDCARDS and self.port == DNS_PORT:
             return is_own_address(server)
         return server == self.listen_address
 

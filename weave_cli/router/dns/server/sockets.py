@@ -14,9 +14,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, Protocol
 
+from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError, UsageError
 from weave_cli.base.host_port import join_host_port, parse_listener
-from weave_cli.base.names import DOCKER_BRIDGE
+from weave_cli.base.names import DOCKER_BRIDGE, SPARE_DNS_PORT
 from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.netlink.ip_sockets import IP_FREEBIND, family_of, has_ipv6, make_socket_address
 from weave_cli.host.netlink.links import dump_interfaces
@@ -36,6 +37,8 @@ _PKTINFO6: Final = struct.Struct("=16sI")  # our address, interface
 
 #: Exists in the working directory once the router has started successfully there.
 RESTART_MARKER: Final = Path("restart.sentinel")
+#: Exists there while a container publishes port 53. At a boot, that container may start after the router.
+PUBLISHED_MARKER: Final = Path("dns-port-published.sentinel")
 
 Sockets = tuple[socket.socket, socket.socket]
 
@@ -142,6 +145,7 @@ def _explain(error: OSError, protocol: str, address: str, port: int) -> HostErro
                 hint="Stop that program or bind it to other addresses (for a container: -p ADDRESS:53:53; "
                 "for dnsmasq: bind-interfaces and listen-address=127.0.0.1), "
                 "choose another address with --dns-listen-address, or launch with --no-dns.",
+                code=Code.PORT_IN_USE,
             )
         case errno.EADDRNOTAVAIL:
             return HostError(
@@ -165,6 +169,7 @@ def hold_sockets(arguments: Sequence[str]) -> None:
         address, port = parse_listener(_find_option(arguments, "--dns-listen-address"))
         if "--dns-follows-bridge" in arguments:
             address = find_dns_address(_find_option(arguments, "--docker-bridge") or DOCKER_BRIDGE) or address
+            port = SPARE_DNS_PORT if PUBLISHED_MARKER.exists() else port
         _held[address, port] = open_sockets(address, port)
 
 
@@ -197,10 +202,11 @@ def leave_exposed_sockets(sockets: Sockets) -> None:
 def take_exposed_sockets(address: str, port: int) -> Sockets:
     """Return the sockets that the previous router left at this address, or new ones. Raises HostError."""
     match _collect_exposed_sockets(address):
-        case [udp, tcp]:
+        case [udp, tcp] if udp.getsockname()[1] == port:
             return udp, tcp
-        case [single]:
-            single.close()
+        case others:
+            for sock in others:
+                sock.close()
     return open_sockets(address, port, freebind=True)
 
 

@@ -49,7 +49,15 @@ def test_kernel(release: str, errors: dict[str, HostError | None], expected: lis
 def test_ports(
     mocker: MockerFixture, owner: str | None, router_runs: bool, is_optional: bool, expected: list[str]
 ) -> None:
-    port = stub(protocol="udp", port=6783, address=None, purpose="sleeve", remedy="", is_optional=is_optional)
+    port = stub(
+        protocol="udp",
+        port=6783,
+        address=None,
+        purpose="sleeve",
+        remedy="",
+        is_optional=is_optional,
+        has_spare=False,
+    )
     mocker.patch.multiple(
         host,
         list_needed_ports=lambda *_, **__: [port],
