@@ -24,6 +24,8 @@ MEMBERS_FILE: Final = "members.json"
 #: The router's database, and its second copy of this host's share; see router/ipam/share_copy.py.
 DATABASE_FILE: Final = "weave.db"
 SHARE_FILE: Final = "share.json"
+#: An empty file, which tells the router that its other files are from an archive; see deploy/state_files.py.
+RESTORED_FILE: Final = "weave.restored"
 #: A random variable of the router's container; see router/container_files.py.
 CONTAINER_KEY: Final = "WEAVE_CONTAINER_KEY"
 #: members.json is the largest: it can hold the records of two networks, 6 MiB each before escaping.

@@ -1,7 +1,8 @@
 """Finds and copies the state of router and plugin.
 
 Docker prunes volumes that no container uses. So while both daemons are stopped, a copy of their volume is
-kept next to the stored configuration. It is deleted before either starts, and is therefore never out of date.
+kept next to the stored configuration. It is deleted before either starts, and is therefore never out of date,
+unless it has come back from an archive. The router is then told to treat it as a backup.
 
 The router also keeps a backup of its own files there, and restores lost ones itself (router/backup.py).
 """
@@ -15,7 +16,7 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from weave_cli.base.atomic_files import sync_path
+from weave_cli.base.atomic_files import replace_file, sync_path
 from weave_cli.base.directories import make_directory
 from weave_cli.base.errors import StoreError
 from weave_cli.base.host_files import on_host, real_host_path
@@ -23,7 +24,7 @@ from weave_cli.base.interrupts import undone_by
 from weave_cli.base.names import PLUGIN_CONTAINER, PLUGIN_STATE
 from weave_cli.base.password_file import split_passwords
 from weave_cli.base.reporter import Reporter
-from weave_cli.base.secret_files import DATABASE_FILE, MEMBERS_FILE, SHARE_FILE
+from weave_cli.base.secret_files import DATABASE_FILE, MEMBERS_FILE, RESTORED_FILE, SHARE_FILE
 from weave_cli.base.settings import Settings
 from weave_cli.deploy import own_containers, volumes
 from weave_cli.deploy.config.host_config import config_path, read_config
@@ -37,6 +38,9 @@ from weave_cli.engine.managed_spec import SWARM_JOURNAL
 #: Suffixes of the copy's directory while it is written or deleted, and while the volume is incomplete.
 _PARTIAL: Final = ".partial"
 _RESTORING: Final = ".restoring"
+#: In the copy: the ctime of its subdirectory. Only the kernel sets that time, so no archive can restore it.
+_ORIGIN_FILE: Final = "origin"
+_SAME_TIME_NS: Final = 10**9
 _BACKUP_FILES: Final = (MEMBERS_FILE, DATABASE_FILE, SHARE_FILE)
 
 
@@ -153,11 +157,15 @@ def restore_state(client: Docker, settings: Settings, reporter: Reporter) -> Non
         source = find_state_directory(client, settings)
         if source is not None and source in (_copy_path(settings), restoring):
             source.rename(restoring)
+            if is_from_archive := not _is_original(restoring):
+                replace_file(restoring / RESTORED_FILE, b"", mode=0o600)
             copy_state(restoring, on_host(own_containers.ensure_volume(client, settings.state_volume)))
             reporter.notice(
                 "Weave's systemd units are missing, so router and plugin now run in containers, with the same"
                 " data. To go back to services: weave install-service"
                 if is_from_services
+                else f"Restored volume {settings.state_volume} from a backup."
+                if is_from_archive
                 else f"Volume {settings.state_volume} was removed; restored it from the last stop."
             )
         _discard_copy(settings)
@@ -166,6 +174,20 @@ def restore_state(client: Docker, settings: Settings, reporter: Reporter) -> Non
             f"cannot restore volume {settings.state_volume}: {error.strerror or error}",
             hint="Check that its disk has free space.",
         ) from error
+
+
+def _is_original(copy: Path) -> bool:
+    """Whether these are the files that the last stop wrote, rather than a restored copy of them."""
+    try:
+        directory = (copy / PLUGIN_STATE).stat()
+        with suppress(FileNotFoundError):
+            return (copy / _ORIGIN_FILE).read_bytes() == b"%d" % directory.st_ctime_ns
+        # Up to 0.11.0, a stop kept the mtimes of files, but not of directories. Archives keep both or none.
+        database = (copy / DATABASE_FILE).stat()
+    except FileNotFoundError:
+        return False
+    has_own_time = abs(directory.st_ctime_ns - directory.st_mtime_ns) < _SAME_TIME_NS
+    return has_own_time and database.st_mtime_ns < database.st_ctime_ns
 
 
 def transfer_state(client: Docker, settings: Settings, *, to_services: bool) -> None:
@@ -211,6 +233,8 @@ def find_used_volume(client: Docker, settings: Settings) -> Path | None:
 def _take_service_state(settings: Settings) -> None:
     """Make the services' state the copy. Their directory may be a mount point, which cannot be renamed."""
     directory = on_host(SERVICE_STATE)
+    # An archive of that directory also comes without the units.
+    replace_file(directory / RESTORED_FILE, b"", mode=0o600)
     _write_copy(directory, settings)
     sync_path(config_path())
     clear_state(directory)
@@ -224,6 +248,7 @@ def _write_copy(source: Path, settings: Settings) -> None:
         _discard_copy(settings)
         make_directory(config_path(), mode=0o700)
         copy_state(source, partial)
+        replace_file(partial / _ORIGIN_FILE, b"%d" % (partial / PLUGIN_STATE).stat().st_ctime_ns, mode=0o600)
         partial.rename(_copy_path(settings))
 
 

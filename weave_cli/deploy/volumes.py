@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from weave_cli.base.host_files import on_host, real_host_path
 from weave_cli.base.names import LABEL, PLUGIN_STATE, WAIT_PROGRAM, WAIT_VOLUME
-from weave_cli.base.secret_files import MEMBERS_FILE, NETWORK_FILE
+from weave_cli.base.secret_files import MEMBERS_FILE, NETWORK_FILE, RESTORED_FILE
 from weave_cli.deploy.config.host_config import list_config_files
 from weave_cli.deploy.own_containers import inspect_volume, read_volume_path
 from weave_cli.engine.connection.client import Docker
@@ -31,7 +31,7 @@ _SIGNATURES: Final = {
 }
 #: What a killed write of an earlier release has left. It can contain a secret.
 _OLD_TEMPORARY_FILES: Final = ("network.new", "members.new", "container.new", "share.tmp")
-_STATE_FILES: Final = (*_SIGNATURES, "share.json", *_OLD_TEMPORARY_FILES)
+_STATE_FILES: Final = (*_SIGNATURES, "share.json", RESTORED_FILE, *_OLD_TEMPORARY_FILES)
 #: What else the daemons create there: directories, the control socket, and copies of the host's files.
 _OTHER_ENTRIES: Final = re.compile(
     rf"{PLUGIN_STATE}|router(-.+)?\.sock|host(/\.?(hosts|resolv\.conf|weave-.+\.json)(\.new)?)?"

@@ -10,9 +10,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from weave_cli.base.errors import UsageError
+from weave_cli.base.errors import StoreError, UsageError
 from weave_cli.base.names import PeerName, format_peer_name
-from weave_cli.base.secret_files import SHARE_FILE
+from weave_cli.base.secret_files import RESTORED_FILE, SHARE_FILE
 from weave_cli.net.addresses import Cidr, Range, format_address, parse_address
 from weave_cli.router.ipam.address_pool import OwnedAddresses, SavedState
 from weave_cli.router.ipam.operations import is_anonymous_owner
@@ -57,6 +57,7 @@ class SqliteJournal:
         """Whether there was neither a database nor a copy to restore it from."""
         store.add_commit_hook(self)
         self._restore_from_copy()
+        self._adopt_archive()
 
     def peer_name(self) -> PeerName | None:
         """The name from an earlier run; None on a new host."""
@@ -175,6 +176,19 @@ class SqliteJournal:
         if copy is not None:
             write_copy(self._copy_path, copy)
             self._copied_share = _find_share(copy.ring, copy.name)
+
+    def _adopt_archive(self) -> None:
+        """Turn files that a launch has taken from an archive into a backup. They may be of any age."""
+        marker = self._store.path.with_name(RESTORED_FILE)
+        if not marker.exists():
+            return
+        for sql, values in self.plan_backup():
+            self._store.queue(sql, *values)
+        self._store.commit()
+        try:
+            marker.unlink()
+        except OSError as error:
+            raise StoreError(f"cannot remove {marker}: {error.strerror or error}") from error
 
     def _restore_from_copy(self) -> None:
         """Restore the name and the ring from the copy if the database has lost changes to them."""

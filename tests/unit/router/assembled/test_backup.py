@@ -8,6 +8,7 @@ import shutil
 import pytest
 
 from tests.unit.router.assembled.hosts import ApiError, eventually
+from weave_cli.base.secret_files import RESTORED_FILE
 from weave_cli.router import backup
 
 
@@ -187,3 +188,27 @@ async def test_files_that_are_lost_while_the_router_runs_do_not_take_the_key_wit
     await host.allocate("web")
     await host.restart()
     assert is_revoked(host, other)
+
+
+@pytest.mark.parametrize(
+    ("hosts", "is_archive", "waits"), [(2, True, True), (2, False, False), (1, True, False)]
+)
+async def test_files_from_an_archive_are_treated_as_a_backup(mesh, hosts, is_archive, waits):
+    host, *others = await mesh.launch(hosts)
+    await host.allocate("_")
+    for other in others:
+        await other.allocate("first")
+        await eventually(lambda other=other: other.name in host.list_owners())
+        await other.stop()
+    await host.stop()
+    marker = host.directory / RESTORED_FILE
+    if is_archive:
+        marker.touch()
+    await host.start()
+    await host.restart()
+    assert ("Pause" in host.report()["IPAM"]) == waits and not marker.exists()
+    owners = {row["containerid"] for row in (await host.call("GET", "/ip"))["owned"]}
+    assert (owners == {"first"}) == is_archive
+    for other in others:
+        await other.start(host.address)
+    await host.allocate("web")
