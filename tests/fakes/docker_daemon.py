@@ -51,6 +51,7 @@ class _Container(FakeContainer):
 
     def to_details(self):
         details = super().to_details()
+        details["Created"] = datetime.fromtimestamp(self.created_at, UTC).isoformat()
         details["State"] |= {"ExitCode": self.exit_status}
         details["Config"]["Env"] = [f"{name}={value}" for name, value in self.environment.items()]
         return {**details, "Args": [*self.entrypoint, *self.command][1:]}

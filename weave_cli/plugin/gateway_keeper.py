@@ -110,6 +110,8 @@ class GatewayKeeper:
         #: Shared by all waiting calls, and never cancelled: its thread would go on changing the bridge.
         self._update: asyncio.Task[bool] | None = None
         self._update_began = 0.0
+        #: The bridge is being created or replaced. Its device exists long before Docker's network does.
+        self._is_changing = False
         self._wake = asyncio.Event()
         #: Most hosts never need `keep_isolated`, and some have no nftables.
         self._isolates = asyncio.Event()
@@ -166,15 +168,18 @@ class GatewayKeeper:
             self._update = asyncio.create_task(self._check(may_change=True))
             self._update_began = read_steady()
         limit_s = _STARTUP_LIMIT_S if is_docker_away and self._was_usable() else _LIMIT_S
+        # Only a Docker that does not respond is given one time limit for all calls.
+        began = read_steady() if self._is_changing else self._update_began
         has_responded = False
         with suppress(TimeoutError):
-            async with asyncio.timeout(self._update_began + limit_s - read_steady()):
+            async with asyncio.timeout(began + limit_s - read_steady()):
                 has_responded = await asyncio.shield(self._update)
         if not has_responded and not self._was_usable():
             raise WeaveError(f"{STARTS_LATER}, because it has to set up {DOCKER_GATEWAY_BRIDGE} first")
 
     def _was_usable(self) -> bool:
-        return not self._record.is_outdated and find_link(self._record.device) is not None
+        is_current = not self._is_changing and not self._record.is_outdated
+        return is_current and find_link(self._record.device) is not None
 
     def _observe(self) -> _Observation:
         link = find_link(self._record.device)
@@ -190,6 +195,8 @@ class GatewayKeeper:
             except DockerError as error:
                 log.info("cannot check %s yet: %s", DOCKER_GATEWAY_BRIDGE, error)
                 return False
+            finally:
+                self._is_changing = False
         return True
 
     async def _compare(self, *, may_change: bool) -> None:
@@ -220,6 +227,9 @@ class GatewayKeeper:
     async def _update_bridge(self, settings: HostSettings) -> None:
         call = self._docker.call
         bridge = await call(gateway_network.inspect_gateway)
+        self._is_changing = (
+            bridge is None or self._record.is_outdated or overlaps(self._needed, list_subnets([bridge]))
+        )
         if bridge is None:
             by_weave = await call(should_isolate, did_before=self._record.is_isolated_by_weave)
             # First, so that no container joins without the rules if Docker stops responding.

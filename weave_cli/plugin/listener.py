@@ -11,6 +11,7 @@ link to it through `/proc/PID/root`, which dangles once the process has ended.
 from __future__ import annotations
 
 import os
+import select
 import shutil
 import socket
 from collections.abc import Sequence
@@ -39,6 +40,12 @@ class DriverSocket(NamedTuple):
     @property
     def belongs_to_systemd(self) -> bool:
         return self.inode is None
+
+    def has_client(self) -> bool:
+        """Whether a connection is waiting to be accepted."""
+        poller = select.poll()
+        poller.register(self.socket, select.POLLIN)
+        return bool(poller.poll(0))
 
     def unlink(self, path: str) -> None:
         """Remove the socket file, unless another process has replaced it; may be called twice."""

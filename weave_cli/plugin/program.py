@@ -39,9 +39,10 @@ async def _serve(sockets: dict[str, DriverSocket], options: PluginOptions, stop:
         if not options.managed:
             root = HOST_FILES if HOST_FILES.is_dir() else Path("/")
             stack.callback(announce_liveness(liveness_file("plugin", options.http_address, root)).cancel)
-        if (path := options.mesh_socket) and path not in sockets:
-            sockets[path] = listen(path)
-            stack.callback(sockets[path].unlink, path)
+        for path in (options.global_socket, options.mesh_socket):
+            if path and path not in sockets:
+                sockets[path] = listen(path)
+                stack.callback(sockets[path].unlink, path)
         from weave_cli.plugin.wiring import Plugin
 
         await Plugin(options, read_settings(), sockets).serve(stop)

@@ -6,6 +6,7 @@ import asyncio
 import logging
 import signal
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -14,7 +15,7 @@ from weave_cli.attach.addresses.controller import Timing
 from weave_cli.attach.addresses.runner import AddressRunner, Ipam
 from weave_cli.attach.host_dns import keep_resolved_current
 from weave_cli.attach.registrar.router_monitor import RouterMonitor, StartupGrace
-from weave_cli.base.errors import DockerError, UsageError, describe_error
+from weave_cli.base.errors import DockerError, RouterError, UsageError, describe_error
 from weave_cli.base.host_files import HOST_FILES
 from weave_cli.base.names import (
     GLOBAL_DRIVER,
@@ -71,6 +72,7 @@ from weave_cli.plugin.stopping_containers import StoppingContainers
 from weave_cli.plugin.veth_pairs import VethPairs
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.presence import keep_daemon_registered, report_failing_tasks
+from weave_cli.router_api.responses import AllocatorState
 
 log = logging.getLogger(__name__)
 
@@ -80,6 +82,7 @@ _SHARING_KEY: Final = "engine shares networks"
 _ENGINE_LIMIT_S: Final = 1.0
 #: Fingerprints delay a stop by at most this time. Saving continues while other containers are stopping.
 _FINGERPRINTS_WAIT_S: Final = 4.0
+_CALLS_OF_A_START: Final = ("IpamDriver.RequestAddress", "NetworkDriver.CreateEndpoint", "NetworkDriver.Join")
 
 
 class Plugin:
@@ -126,7 +129,9 @@ class Plugin:
         self._restarter = ContainerRestarter(
             docker,
             self._monitor,
+            journal,
             drivers=drivers,
+            is_allocator_paused=self._is_allocator_paused,
             announce=self._starts.announce,
             wait_until_connected=self._wait_until_connected,
             on_started=self._starts.verify,
@@ -214,6 +219,8 @@ class Plugin:
         interfaces = dict.fromkeys(method.partition(".")[0] for method in calls)
         calls[ACTIVATE] = always({"Implements": list(interfaces)})
         calls = {method: _require_body(call) if has_body(method) else call for method, call in calls.items()}
+        for method in calls.keys() & _CALLS_OF_A_START:
+            calls[method] = _report_failure(calls[method], self._restarter.on_refusal)
         calls[LEAKS_CALL] = self._cleaner.count_leaks
         server = DriverServer(path, calls, listener=self._sockets.pop(path, None))
         await server.start()
@@ -297,6 +304,7 @@ class Plugin:
         self._stopping.on_event(event)
         self._lan_members.on_event(event)
         self._gateway.on_event(event)
+        self._restarter.on_event(event)
         if event.action == "prune":
             self._default.check_again()
 
@@ -305,6 +313,11 @@ class Plugin:
             return True
         # For an endpoint of ours, the other drivers were checked when Docker requested its address.
         return not excluding and await self._foreign.is_in_use(address)
+
+    async def _is_allocator_paused(self) -> bool:
+        with suppress(RouterError):
+            return (await self._router.get_allocator_status()).state is AllocatorState.UNAVAILABLE
+        return False
 
     async def _wait_until_connected(self, container_id: str, name: str, waiting: int) -> None:
         known = self._addresses.table.containers.get(container_id, ())
@@ -335,7 +348,9 @@ class Plugin:
     async def _shares_networks(self, path: str) -> bool:
         """Ask Docker, or use the journal if Docker is not up yet: it may be waiting at this socket."""
         is_shared = self._journal.find_fact(_SHARING_KEY)
-        if is_shared is None or path not in self._sockets:
+        listener = self._sockets.get(path)
+        may_be_awaited = listener is not None and (listener.belongs_to_systemd or listener.has_client())
+        if is_shared is None or not may_be_awaited:
             try:
                 async with asyncio.timeout(_ENGINE_LIMIT_S):
                     is_shared = await self._read_sharing()
@@ -364,6 +379,17 @@ def _require_body(call: CallHandler) -> CallHandler:
         return await call(body)
 
     return checked
+
+
+def _report_failure(call: CallHandler, on_failure: Callable[[], None]) -> CallHandler:
+    async def watched(body: Mapping[str, Any]) -> dict[str, Any]:
+        try:
+            return await call(body)
+        except BaseException:  # includes the cancellation at the call's deadline
+            on_failure()
+            raise
+
+    return watched
 
 
 def _describe(options: PluginOptions) -> list[tuple[str, str]]:

@@ -104,6 +104,7 @@ def test_only_added_keys_are_ignored():
         ("router.peers.port_change", "_KEY", "port"),
         ("plugin.wiring", "_SHARING_KEY", "engine shares networks"),
         ("plugin.shared_networks", "_REFUSING_KEY", "outdated networks"),
+        ("plugin.failed_starts.container_restarter", "_JOURNAL_KEY", "delayed containers"),
     ],
 )
 def test_database_keys_that_no_sample_has_stay_the_same(module, constant, text):

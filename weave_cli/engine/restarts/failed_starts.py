@@ -76,7 +76,9 @@ _MESH_NOT_READY: Final = re.compile(
     "|".join(
         (
             rf"{_CALL}{_NO_ADDRESS}allocator status: ",
+            rf"{_CALL}{_NO_ADDRESS}its free addresses are withheld",
             rf"{_CALL}cannot get address \S+ it belongs to \S+ which is unreachable",
+            rf"{_CALL}cannot get address \S+ the host that owns it does not respond",
             rf"{_CALL}{OUTDATED_NETWORK}",
             rf"{_CALL}{NO_DOCKER_RESPONSE}",
             # The container can start after the rejoin.
@@ -88,12 +90,16 @@ _MESH_NOT_READY: Final = re.compile(
 
 #: Docker's errors while a container that another one needs is not running.
 _NEEDED_STOPPED: Final = re.compile(r"\ba non running container\b|\bcontainer \S+ is not running")
+#: The container of a failed `docker run` has the status `created`.
+_DOWN: Final = ("exited", "created")
+#: The names that Docker chooses. A repeated `docker run` without a name creates a second container.
+_GENERATED_NAME: Final = re.compile(r"/[a-z]+_[a-z]+\d?")
 #: Docker shows an empty one as null until it has loaded the container again at its own start.
 _DNS_LISTS: Final = ("Dns", "DnsOptions", "DnsSearch")
 
 
 class FailedContainer(NamedTuple):
-    """A container that has run before, and whose last start failed."""
+    """A container whose last start failed."""
 
     id: str
     name: str
@@ -109,24 +115,37 @@ class FailedContainer(NamedTuple):
     needs: frozenset[str]
     fingerprint: str = ""
     dependencies: Dependencies = Dependencies()
+    #: The time of its creation, as in RFC 3339; empty if it has run since.
+    created_at: str = ""
+
+    @property
+    def awaits_mesh(self) -> bool:
+        """Whether a running plugin has refused it for the time being."""
+        return _MESH_NOT_READY.search(self.reason) is not None
 
 
-def list_failed(client: Docker, network_ids: Collection[str]) -> Iterator[FailedContainer]:
-    """Yield the containers on these networks that failed to start without the plugin, oldest first."""
+def list_failed(
+    client: Docker, network_ids: Collection[str], retried: Collection[str] = ()
+) -> Iterator[FailedContainer]:
+    """Yield the containers on these networks that weave has kept from starting, oldest first.
+
+    retried: the fingerprints of those that the plugin is trying to start. They count until they change.
+    """
     if not network_ids:
         return
     # The ID is empty until a container has started successfully on the network it was connected to.
     wanted = {*network_ids, ""}
-    rows = _list_exited(client)
+    rows = _list_rows(client, *_DOWN)
     on_networks = (row for row in rows if any(entry.network_id in wanted for entry in read_endpoints(row)))
     for details in inspect_rows(client, on_networks).details:
-        if failed_without_plugin(details):
+        is_retried = _has_error(details, _MESH_NOT_READY) and take_fingerprint(details) in retried
+        if is_retried or failed_without_plugin(details):
             yield _to_failed(details)
 
 
 def list_failed_dependents(client: Docker) -> Iterator[FailedContainer]:
     """Yield the containers that failed to start because one that they need was down, oldest first."""
-    rows = _list_exited(client)
+    rows = _list_rows(client, "exited")
     # A failed start sets another exit status.
     candidates = (row for row in rows if not (row.get("Status") or "").startswith("Exited (0)"))
     for details in inspect_rows(client, candidates).details:
@@ -134,24 +153,27 @@ def list_failed_dependents(client: Docker) -> Iterator[FailedContainer]:
             yield _to_failed(details)
 
 
-def _list_exited(client: Docker) -> Sequence[ContainerRow]:
-    return list_container_rows(client, all=True, filters={"status": ["exited"]})[::-1]
+def _list_rows(client: Docker, *statuses: str) -> Sequence[ContainerRow]:
+    return list_container_rows(client, all=True, filters={"status": list(statuses)})[::-1]
 
 
 def failed_without_plugin(details: ContainerDetails) -> bool:
-    """Whether the container has run before, and failed to start because the plugin was missing.
+    """Whether the container failed to start because the plugin was missing.
 
-    With a restart policy, it also counts if the plugin was waiting for other hosts.
+    If it has run before and has a restart policy, it also counts if the plugin was waiting for other hosts.
+    One that has never run counts only with a restart policy, and with a name that its user has chosen.
     """
+    if details["State"]["Status"] == "created":
+        is_named = not _GENERATED_NAME.fullmatch(details["Name"])
+        return is_named and has_restart_policy(details) and _has_error(details, _WEAVE_DOWN)
     return _has_error(details, _WEAVE_DOWN) or (
         has_restart_policy(details) and _has_error(details, _MESH_NOT_READY)
     )
 
 
 def _has_error(details: ContainerDetails, reason: re.Pattern[str]) -> bool:
-    """The container of a failed `docker run` has the status `created`, and so never matches."""
     state = details["State"]
-    return state["Status"] == "exited" and reason.search(state.get("Error") or "") is not None
+    return state["Status"] in _DOWN and reason.search(state.get("Error") or "") is not None
 
 
 def _to_failed(details: ContainerDetails) -> FailedContainer:
@@ -167,6 +189,7 @@ def _to_failed(details: ContainerDetails) -> FailedContainer:
         needs=frozenset(_list_needed(details["HostConfig"])),
         fingerprint=take_fingerprint(details),
         dependencies=read_dependencies(details),
+        created_at=details["Created"] if details["State"]["Status"] == "created" else "",
     )
 
 
@@ -193,7 +216,7 @@ def _list_needed(host_config: HostConfig) -> Iterator[str]:
 def restart_failed(client: Docker, failed: FailedContainer) -> bool:
     """Start the container if it is still as it was listed; True if it was started. Raises DockerError."""
     details = inspect_container(client, failed.id)
-    if details is None or details["State"]["Status"] != "exited" or _to_failed(details) != failed:
+    if details is None or details["State"]["Status"] not in _DOWN or _to_failed(details) != failed:
         return False
     with docker_errors(f"start container {failed.name}"), suppress(NotFound):
         client.api.start(failed.id)

@@ -45,3 +45,11 @@ def select_dependents(candidates: Iterable[FailedContainer], keys: Iterable[str]
         needed |= list_keys(dependents)
         selected += dependents
     return selected
+
+
+def select_possible(containers: Sequence[FailedContainer], running: Iterable[str]) -> list[FailedContainer]:
+    """Return those that need only each other, or the running containers with these IDs and names."""
+    available = set(running)
+    for stage in list_stages(containers):
+        available |= list_keys(container for container in stage if container.needs <= available)
+    return [container for container in containers if container.id in available]

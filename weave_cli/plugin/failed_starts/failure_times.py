@@ -42,11 +42,15 @@ _WRITES_HOSTNAME_SINCE: Final = "1.48"
 def select_wanted(
     client: Docker, containers: Collection[FailedContainer], fingerprints: Collection[str]
 ) -> set[FailedContainer]:
-    """Return the containers that have a restart policy, or have just failed and not been changed since."""
+    """Return the containers that have a restart policy, or have just failed and not been changed since.
+
+    One that has never run must have just been created.
+    """
+    now = time.time()
+    containers = [failed for failed in containers if not _is_abandoned(failed, now)]
     wanted = {failed for failed in containers if failed.has_restart_policy}
     if len(wanted) == len(containers):
         return wanted
-    now = time.time()
     processes = HOST_PROC_MOUNT if HOST_FILES.is_dir() else "/proc"
     directory = find_containers_directory(client)
     # The oldest one, because another dockerd may run in a container.
@@ -68,6 +72,13 @@ def select_wanted(
     # Concurrent starts fail one after the other, so a series includes both ends of each.
     since = find_first_recent((*times.values(), *began.values()), now)
     return wanted | {failed for failed in containers if began.get(failed, times[failed]) >= since}
+
+
+def _is_abandoned(failed: FailedContainer, now: float) -> bool:
+    """Whether it is left over from a `docker run` that failed some time ago."""
+    with suppress(ValueError):
+        return now - datetime.fromisoformat(failed.created_at).timestamp() > _RECENT_S
+    return bool(failed.created_at)
 
 
 def _read_save_time(path: Path) -> float:

@@ -6,7 +6,7 @@ from enum import StrEnum
 from typing import Final, TypedDict
 
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
-from weave_cli.base.plurals import format_count
+from weave_cli.base.plurals import abbreviate, format_count
 
 
 class EgressFault(StrEnum):
@@ -23,7 +23,7 @@ class PluginProblems(TypedDict, total=False):
 
     EgressFaults: list[str]
     WaitingContainers: list[str]
-    """The containers whose start has failed without weave, and which the plugin is about to start."""
+    """The containers that weave has kept from starting, and that the plugin keeps trying to start."""
     AwaitsDocker: bool
     """The plugin has just started, and Docker has not listed the containers yet."""
 
@@ -40,8 +40,9 @@ def describe_egress_fault(fault: str) -> str:
     return f"containers cannot reach the outside: {_EGRESS_TEXTS.get(fault, fault)}"
 
 
-def describe_waiting(problems: PluginProblems) -> str:
-    """Describe the containers that have yet to start; empty if there are none."""
+def describe_waiting(problems: PluginProblems, max_names: int = 4) -> str:
+    """Name the containers that have yet to start; empty if there are none."""
     if names := problems.get("WaitingContainers"):
-        return f"the plugin has yet to start {format_count(len(names), 'container')}"
+        count = format_count(len(names), "container")
+        return f"the plugin has yet to start {count}: {abbreviate(names, max_names)}"
     return "the plugin is starting, and is waiting for Docker" if problems.get("AwaitsDocker") else ""

@@ -30,6 +30,7 @@ _ABSENT = (
 
 def failed_container(error: str, *, policy: str = "always", status: str = "exited") -> dict[str, Any]:
     return {
+        "Name": "/db",
         "State": {"Status": status, "Error": error},
         "HostConfig": {"RestartPolicy": {"Name": policy, "MaximumRetryCount": 0}},
     }
@@ -70,7 +71,7 @@ def test_start_failures_caused_by_a_missing_plugin_are_recognized(error: str, po
         failed_container("IpamDriver.RequestAddress: allocator status: awaiting consensus", policy="no"),
         failed_container(_ABSENT, policy="no", status="created"),
         failed_container(_ABSENT, status="running"),
-        failed_container(_ABSENT, status="created"),  # its `docker run` already reported the failure
+        failed_container("IpamDriver.RequestAddress: allocator status: awaiting consensus", status="created"),
         failed_container('failed to get network driver: plugin "calico" not found'),
         failed_container("driver failed programming external connectivity: port is already allocated"),
         # Errors of other plugins, whose networks or volumes the container also uses.

@@ -36,7 +36,7 @@ def test_containers_that_failed_without_the_plugin_are_started_with_their_sideca
         host.docker.run(name, restart="always")
         host.docker.run(f"{name}-sidecar", f"container:{name}", restart="always")
         host.docker.stop(f"{name}-sidecar", name)
-    host.docker.create("new", restart="always")
+    host.docker.create("new")
     host.plugin.stop()
     fail_to_start(host, "failed", "failed-sidecar", "stopped-sidecar", "new")
     host.start_plugin()

@@ -15,6 +15,7 @@ from tests.fakes.docker_engine import FakeDocker, FakeEngine
 from tests.fakes.until import until
 from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.plugin.failed_starts.container_restarter import ContainerRestarter
+from weave_cli.plugin.journal import Journal
 from weave_cli.router_api.responses import RouterInstance
 
 pytestmark = pytest.mark.unit
@@ -41,10 +42,13 @@ def with_restarter(
         engine.add_network_row("addresses", "bridge", address_driver="weave")
         engine.add_network_row("other", "bridge")
         monitor = RouterMonitor(cast(Any, None))
+        journal = Journal(":memory:")
         restarter = ContainerRestarter(
             FakeDocker(engine),
             monitor,
+            journal,
             drivers=("weavemesh", "weave"),
+            is_allocator_paused=lambda: asyncio.sleep(0, False),
             announce=lambda containers: nullcontext(),
             wait_until_connected=lambda container, name, waiting: asyncio.sleep(0.001),
             on_started=lambda container: asyncio.sleep(0),
@@ -57,6 +61,7 @@ def with_restarter(
                 await scenario(engine, monitor, restarter)
         finally:
             task.cancel()
+            journal.close()
 
     asyncio.run(run())
 

@@ -304,12 +304,12 @@ def _check_progress(context: CheckContext, report: Report) -> Iterator[Finding]:
     if report.get("IsChanging"):
         yield warning("daemons.changing", CHANGE_IN_PROGRESS, why="containers may not start yet", fix=wait)
     problems = report.get("PluginProblems", {})
-    if message := describe_waiting(problems):
-        names = ", ".join(problems.get("WaitingContainers", ()))
+    if message := describe_waiting(problems, max_names=len(problems.get("WaitingContainers", ()))):
         yield warning(
             "daemons.waiting",
-            f"{message}: {names}" if names else message,
-            why="the plugin starts the containers that Docker could not start before weave was ready",
+            message,
+            why="weave was not ready when Docker started them; the plugin keeps trying until they run, are"
+            " removed, or lose their restart policy",
             fix=format_log(context.plugin, PLUGIN_CONTAINER) + wait,
         )
 

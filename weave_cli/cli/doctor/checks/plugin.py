@@ -165,14 +165,14 @@ def _can_correct_hosts_files(client: Docker, plugin: OurContainer) -> bool:
 def _check_failed_starts(client: Docker) -> Iterator[Finding]:
     """Name the containers whose failed start the plugin does not repeat."""
     network_ids = [network.id for network in list_networks_using(client, PLUGIN_DRIVERS)]
-    failed = [container for container in list_failed(client, network_ids) if not container.has_restart_policy]
+    failed = list(list_failed(client, network_ids))
     candidates = list(list_failed_dependents(client))
     dependents = select_dependents(candidates, list_keys(failed))
     if names := [container.name for container in chain(*list_stages((*failed, *dependents)))]:
         yield note(
             "plugin.failed-starts",
             f"these containers failed to start while weave was not running: {', '.join(names)}",
-            why="without a restart policy, only a container that has just failed and is unchanged is started",
+            why="the plugin starts only those that have just failed, or have run with a restart policy",
             fix=decide(_START_COST, f"docker start {' '.join(names)}"),
         )
     others = [container for container in candidates if container not in dependents]
