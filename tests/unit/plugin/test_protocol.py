@@ -77,7 +77,7 @@ def test_join_reply_has_the_route_only_on_request() -> None:
 
 @pytest.mark.parametrize(
     ("name", "prefix", "is_obeyed"),
-    [("eth0", "eth", True), ("lan10", "lan1", True), ("lan", "ethwe", False), ("0", "ethwe", False)],
+    [("lan10", "lan1", True), ("lan", "ethwe", False), ("0", "ethwe", False)],
 )
 def test_an_interface_has_the_users_name(name: str, prefix: str, is_obeyed: bool) -> None:
     """Before Docker 29.8 it has a prefix and a number, most often 0."""
@@ -90,6 +90,12 @@ def test_an_interface_has_the_users_name(name: str, prefix: str, is_obeyed: bool
     reply = protocol.join_reply(ENDPOINT, multicast_route=None)
     assert protocol.choose_name(reply, name) == is_obeyed
     assert reply["InterfaceName"] == {"SrcName": "vethwgebe371eb1", "DstPrefix": prefix, "DstName": name}
+
+
+def test_eth0_is_only_a_preference_because_another_network_may_have_it() -> None:
+    reply = protocol.join_reply(ENDPOINT, multicast_route=None)
+    assert protocol.choose_name(reply, "eth0")
+    assert reply["InterfaceName"] == {"SrcName": "vethwgebe371eb1", "DstPrefix": "eth"}
 
 
 @pytest.mark.parametrize("name", ["a/b", "a b", "..", ".", "a:1", "%d", "sixteen_letters0", "\u00e9"])
