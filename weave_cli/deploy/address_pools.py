@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import platform
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from ipaddress import IPv4Network
 from typing import Any, Final, NamedTuple
 
@@ -144,8 +145,12 @@ def list_pools(info: Mapping[str, Any]) -> list[str]:
 
 
 def _read_pools(info: Mapping[str, Any]) -> list[Pool]:
-    rows = info.get("DefaultAddressPools") or ()
-    return [Pool(_parse(row["Base"]), row["Size"]) for row in rows if ":" not in row["Base"]]
+    pools = []
+    for row in info.get("DefaultAddressPools") or ():
+        # A base may be IPv6. After a reload, Docker 29.0 to 29.8 list empty ones.
+        with suppress(ValueError):
+            pools.append(Pool(_parse(row["Base"]), row["Size"]))
+    return pools
 
 
 def _find_free(pools: Iterable[Pool], used: Sequence[IPv4Network]) -> IPv4Network | None:

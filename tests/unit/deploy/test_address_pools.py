@@ -32,3 +32,9 @@ def test_docker_isolates_the_suggested_bridge_only_if_weave_cannot(by_weave: boo
     conflict = find_conflict(info, "10.32.0.0/12", [], by_weave=lambda: by_weave)
     assert conflict and f"enable_icc={icc}" in decided(conflict.fix)
     assert ("can cut off guests" in str(conflict.fix)) is not by_weave
+
+
+def test_a_pool_without_a_base_is_skipped() -> None:
+    rows = [{"Base": "", "Size": 24}, {"Base": "10.32.0.0/16", "Size": 24}]
+    assert find_conflict({"DefaultAddressPools": rows[:1]}, "10.32.0.0/12", [], by_weave=lambda: True) is None
+    assert find_conflict({"DefaultAddressPools": rows}, "10.32.0.0/12", [], by_weave=lambda: True)
