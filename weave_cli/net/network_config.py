@@ -71,6 +71,14 @@ class NetworkConfig(NamedTuple):
     def isolates_containers(self) -> bool:
         return self.isolated_network.startswith(KEY_PREFIX)
 
+    @property
+    def wants_fallback_route(self) -> bool:
+        """With isolated containers, the route would send a project's multicast to the hubs instead.
+
+        Their definitions have the option all the same, so that one command always gives one definition.
+        """
+        return self.has_multicast_fallback and not self.isolates_containers
+
 
 def parse_config(driver: str, network_id: str, options: Mapping[str, object]) -> NetworkConfig:
     """Parse the driver options of a network.

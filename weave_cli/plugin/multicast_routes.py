@@ -23,6 +23,6 @@ def choose_route(config: NetworkConfig | None, *, allows_fallback: bool) -> Mult
         return None
     if config.has_multicast:
         return MulticastRoute.EXACT
-    if config.has_multicast_fallback and allows_fallback and not uses_reserved_addresses():
+    if config.wants_fallback_route and allows_fallback and not uses_reserved_addresses():
         return MulticastRoute.FALLBACK
     return None

@@ -25,6 +25,16 @@ async def test_each_route_is_added_once(tmp_path):
 
 
 @pytest.mark.parametrize(
+    ("asked", "routes"), [({}, []), ({"works.weave.multicast": "true"}, ["224.0.0.0/4"])]
+)
+def test_a_network_with_isolated_containers_takes_multicast_only_on_request(monkeypatch, asked, routes):
+    monkeypatch.setattr(host_routes, "list_routes", list)
+    isolation = {"works.weave.isolated": "containers", "works.weave.network": "isolate-containers:edge"}
+    config = parse_config("weave", "n1", {**_FALLBACK, **isolation, **asked})
+    assert list(filter(None, [multicast_routes.choose_route(config, allows_fallback=True)])) == routes
+
+
+@pytest.mark.parametrize(
     ("options", "allows_fallback", "subnet", "route"),
     [
         ([], True, "172.17.0.0/16", "224.0.0.0/3"),

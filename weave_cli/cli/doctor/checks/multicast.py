@@ -59,5 +59,5 @@ def _list_fallback_networks(context: CheckContext) -> set[str]:
         row["Id"]
         for row in list_network_rows(context.docker)
         if row["Driver"] == GLOBAL_DRIVER
-        and parse_config(GLOBAL_DRIVER, row["Id"], row.get("Options") or {}).has_multicast_fallback
+        and parse_config(GLOBAL_DRIVER, row["Id"], row.get("Options") or {}).wants_fallback_route
     }
