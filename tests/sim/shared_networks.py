@@ -194,7 +194,7 @@ def _replace(module, **instances):
 
 
 async def _survey_blocks(_inquiries, whole) -> SubnetSurvey:
-    return SubnetSurvey(free_blocks=list_blocks(whole))
+    return SubnetSurvey(free_blocks=list_blocks(whole), is_preferred_free=True)
 
 
 class Host:

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 from weave_cli.base.errors import UsageError
 from weave_cli.net.addresses import Cidr, parse_any_cidr
+from weave_cli.net.chosen_ranges import FALLBACK_RANGE, PREFERRED_RANGE
 from weave_cli.net.container_isolation import KEY_PREFIX
 from weave_cli.net.ipv6 import parse_subnet6
 from weave_cli.net.network_definition import Definition, read_subnet
@@ -17,7 +18,7 @@ from weave_cli.net.only_networks import Use, describe_refusal
 Admitted = tuple[Cidr, ...] | None
 
 #: Weave chooses subnets from these ranges, which are not routed on the internet.
-_USUAL_RANGES: Final = (parse_any_cidr("10.0.0.0/8"), parse_any_cidr("fd00::/8"))
+_USUAL_RANGES: Final = (PREFERRED_RANGE, FALLBACK_RANGE, parse_any_cidr("fd00::/8"))
 
 
 class ListedNetwork(NamedTuple):

@@ -13,8 +13,10 @@ from weave_cli.base.backoff import Backoff
 from weave_cli.base.errors import DockerError, RouterError, StoreError, UsageError
 from weave_cli.base.names import SHARED_KEY_OPTION, SHARED_LABEL
 from weave_cli.daemon.tasks import wait_for_event
+from weave_cli.deploy.address_pools import list_pools
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import Attachment, list_attachments, list_driver_networks
+from weave_cli.engine.connection.client import read_info
 from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.engine.events import Event, NetworkEvent
 from weave_cli.engine.networks import create_network, remove_network
@@ -66,6 +68,8 @@ class SharedNetworks(NetworkKeeper):
         self._requested: set[str] = set()
         self._router_instance = ""
         self._revision = ""
+        #: Docker's address pools, which new networks must avoid. They change only when Docker restarts.
+        self._pools: list[str] | None = None
         self._entries: Sequence[NetworkEntry] | None = None
         #: The networks and containers whose events matter.
         self._watched_ids: set[str] = set()
@@ -88,6 +92,7 @@ class SharedNetworks(NetworkKeeper):
 
     def check_again(self) -> None:
         """Compare again, because Docker or the router was unavailable."""
+        self._pools = None
         self._wake.set()
         self._reconnect_now.set()
 
@@ -147,7 +152,9 @@ class SharedNetworks(NetworkKeeper):
         revision = self._revision
         try:
             copies = await self.sync(self._entries)
-            await self._router.send(put_copies(revision, copies))
+            if self._pools is None:
+                self._pools = list_pools(await self._docker.call(read_info))
+            await self._router.send(put_copies(revision, copies, self._pools))
         except (DockerError, RouterError) as error:
             log.debug("cannot synchronize shared networks yet: %s", error)
             return False

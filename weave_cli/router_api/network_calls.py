@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from weave_cli.router_api import responses
 from weave_cli.router_api.endpoints import JSON_TYPE, Call, make_path
@@ -48,10 +48,10 @@ def watch_networks(revision: str) -> Call[NetworkList]:
     return Call(method="POST", path="/network-watch", form=form, is_blocking=True, read=_read_list)
 
 
-def put_copies(revision: str, copies: Mapping[str, Copy]) -> Call[None]:
-    """Report the result of applying a revision to this host's Docker."""
+def put_copies(revision: str, copies: Mapping[str, Copy], pools: Iterable[str]) -> Call[None]:
+    """Report the result of applying a revision to this host's Docker, and Docker's address pools."""
     text = json.dumps({name: encode_copy(copy) for name, copy in copies.items()})
-    form = (("revision", revision), ("copies", text))
+    form = (("revision", revision), ("copies", text), *(("pool", pool) for pool in pools))
     return Call(method="PUT", path="/network-copies", form=form, read=responses.check)
 
 

@@ -10,7 +10,7 @@ from tests.lab.needs import CACHE
 TRAEFIK = CACHE / "traefik-3/traefik"
 
 _GUIDE = (Path(__file__).parents[3] / "docs/guides/moving.md").read_text()
-_TRUST, _RELAY, _RENAME = re.findall(r"```(?:nginx|yaml)\n(.*?)```", _GUIDE, re.DOTALL)
+_RELAY, _RENAME = re.findall(r"```yaml\n(.*?)```", _GUIDE, re.DOTALL)
 
 _APP = """COMPOSE='docker compose' SERVICES='
   app:
@@ -29,7 +29,7 @@ _BEHIND_NGINX = f"{_APP}{_NGINX} compose up -d >&2; nginx 'proxy_pass http://app
 _IS_SERVED = "retry docker exec client wget -qO /dev/null http://app; fetch client nginx"
 _VISITOR = (
     _NGINX
-    + """nginx 'return 200 $remote_addr;' "set_real_ip_from 172.16.0.0/12; $TRUST"
+    + """nginx 'return 200 $remote_addr;' "set_real_ip_from 172.16.0.0/12;"
 same $(inside client curl -s -H 'X-Real-IP: 203.0.113.7' $(address nginx)) 203.0.113.7"""
 )
 _BINDS_HOSTNAME = """run -d --name one -p 8081:80 $OPTION alpine/socat \
@@ -108,13 +108,7 @@ PROJECTS = {
         docker rm -f one >&2; $REMOVE first >&2; docker start web client >&2""",
         "served",
     ),
-    "trusted proxies": Scenario(
-        _VISITOR,
-        "same",
-        difference="An application trusts proxies in 172.16.0.0/12",
-        on_weave="different",
-        remedy=f'TRUST="{_TRUST.replace("10.48.0.0/24", "$(ipam Subnet)")}"; {_VISITOR}',
-    ),
+    "trusted proxies": Scenario(_VISITOR, "same"),
     "server that binds its hostname": Scenario(
         _BINDS_HOSTNAME,
         "served served",

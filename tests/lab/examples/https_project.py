@@ -75,7 +75,7 @@ def follow_guide(server: LabHost, home: LabHost) -> None:
     for prompt, command in re.findall(r"^(server|home)\$ (.+)$", GUIDE, re.MULTILINE):
         token = "".join(re.findall(r"weave1_\w+", output))
         output = in_project(server if prompt == "server" else home, command.replace("weave1_...", token))
-        if token:
+        if "network create" in command:
             assert "edge" in networks(home)
     assert _SETTING in home.outside(f"{PROJECT}/.env").read_text().splitlines()
 

@@ -79,8 +79,8 @@ def _read_in_use(sample: Any) -> Any:
 
 
 async def _report_free_blocks() -> Any:
-    with patch.object(subsystem, "list_routes", return_value=[_ROUTE]):
-        return await subsystem.report_free_blocks(_RANGE)
+    with patch.multiple(subsystem, list_routes=lambda: [_ROUTE], list_routed=list):
+        return await subsystem.report_free_blocks(_RANGE, pools=(), subnets=())
 
 
 def _read_free_blocks(sample: Any) -> Any:

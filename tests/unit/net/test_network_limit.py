@@ -8,6 +8,9 @@ from weave_cli.net.network_limit import NetworkLimit
     ("subnet", "is_usual"),
     [
         ("10.48.8.0/24", True),
+        ("172.16.40.0/24", True),
+        ("172.16.0.0/12", False),
+        ("172.17.0.0/16", False),
         ("fd12::/64", True),
         ("10.0.0.0/7", False),
         ("192.168.0.0/16", False),

@@ -130,7 +130,9 @@ class NetworkRoutes:
         except JsonError as error:
             raise UsageError("copies is not a JSON object") from error
         copies = {name: decode_copy(row) for name, row in rows.items() if is_valid_name(name)}
-        self._router.network_status.feed.report(form.get("revision", ""), copies)
+        feed = self._router.network_status.feed
+        feed.pools = [parse_cidr(pool) for pool in list_values(form, "pool")]
+        feed.report(form.get("revision", ""), copies)
         return web.Response(status=204)
 
 

@@ -42,9 +42,11 @@ from weave_cli.router.networks.definitions import (
 from weave_cli.router.networks.former_blocks import FormerBlocks, decode_blocks
 from weave_cli.router.networks.options import prepare_options
 from weave_cli.router.networks.placement import (
+    CHOSEN_PREFIX_LEN,
     Placement,
     SubnetSurvey,
     find_free_parts,
+    find_preferred,
     overlaps_any,
     place_at_offset,
     place_outside,
@@ -64,8 +66,6 @@ _FORMER_KEY: Final = "networksFormer"
 #: The definitions that a host with `--only-networks` has accepted.
 _ACCEPTED_KEY: Final = "networksAccepted"
 _SURVEY_CACHE_S: Final = 5.0
-#: Prefix length of automatically chosen subnets.
-_CHOSEN_PREFIX_LEN: Final = 24
 
 
 class NetworkDirectory:
@@ -189,7 +189,7 @@ class NetworkDirectory:
         if subnet is None:
             survey = await self._get_survey()
             self._check_new(name)  # a concurrent request may have created it
-            placement = self._choose(name, whole, survey.free_blocks)
+            placement = self._choose(name, whole, survey)
         else:
             placement = self._place(subnet, whole)
         if IPV6_OPTION in options:
@@ -348,27 +348,39 @@ class NetworkDirectory:
                 raise UsageError(f"subnet {subnet6} overlaps with {text} of another network")
         return subnet6
 
-    def _choose(self, name: str, whole: Cidr, blocks: Sequence[Cidr]) -> Placement:
+    def _choose(self, name: str, whole: Cidr, survey: SubnetSurvey) -> Placement:
         """Choose a free subnet, if possible one that does not overlap the automatic network's.
 
-        Prefers the part of the range outside the default subnet, then a block outside the range.
+        Tries the part of the range outside the default subnet, the preferred range, and then the free blocks.
         """
-        if whole.prefix_len >= _CHOSEN_PREFIX_LEN:
+        if whole.prefix_len >= CHOSEN_PREFIX_LEN:
             raise UsageError(f"the range {whole} is too small to choose a subnet", hint="Specify --subnet.")
         available = self._list_available()
         if self._default is not None and not self._default.covers(whole):
             taken = [self._default, *self._reserved()]
-            inside = next(find_free_parts(whole, _CHOSEN_PREFIX_LEN, name, taken, available), None)
+            inside = next(find_free_parts(whole, CHOSEN_PREFIX_LEN, name, taken, available), None)
             if inside is not None:
                 return Placement(inside)
-        parts = partial(find_free_parts, whole, _CHOSEN_PREFIX_LEN, name, self._reserved(), available)
+        if survey.is_preferred_free and (preferred := self._choose_preferred(name, whole, available)):
+            return preferred
+        parts = partial(find_free_parts, whole, CHOSEN_PREFIX_LEN, name, self._reserved(), available)
         first = next(parts(), None)
         if first is None:
             raise UsageError(f"no free subnet is left in {whole}", hint="Specify --subnet.")
         # A chosen subnet's offset is a multiple of the range's size.
         mapped_differently = [block.subnet for block in self._former if block.offset % whole.network.size]
         subnets = [read_subnet(network.subnet) for network in self._active()]
-        return place_outside(whole, blocks, parts(), [*subnets, *mapped_differently]) or Placement(first)
+        outside = place_outside(whole, survey.free_blocks, parts(), [*subnets, *mapped_differently])
+        return outside or Placement(first)
+
+    def _choose_preferred(self, name: str, whole: Cidr, available: Sequence[Range]) -> Placement | None:
+        taken = [*self._reserved(), *(read_subnet(network.subnet) for network in self._active())]
+        for block in find_preferred(whole, name, available):
+            mapped_differently = (former.subnet for former in self._former if former.offset != block.offset)
+            avoided = [*taken, *mapped_differently]
+            if not overlaps_any(block.subnet, avoided) and not overlaps_any(block.allocated_from, taken):
+                return Placement(block.subnet, block.allocated_from)
+        return None
 
     def _known(self) -> list[Definition]:
         held = (entry.definition for entry in self._channel.held.values())

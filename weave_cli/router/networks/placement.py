@@ -3,6 +3,10 @@
 Docker does not connect a container to two networks with overlapping subnets, and the automatic network covers
 the whole address range. Subnets therefore come from a block outside the range: 10.48.8.0/24 is allocated
 from 10.32.8.0/24. Each part of the range belongs to one network, so subnets in such blocks never overlap.
+
+The preferred range is usually smaller than the address range. Each of its subnets also has one fixed part,
+and these parts are spread over the whole address range. Hosts that are apart take parts only from their own
+shares, so they still choose different subnets.
 """
 
 from __future__ import annotations
@@ -15,10 +19,15 @@ from itertools import chain, islice
 from typing import Final, Self
 
 from weave_cli.net.addresses import Cidr, Range, parse_cidr
+from weave_cli.net.chosen_ranges import FALLBACK_RANGE, PREFERRED_RANGE
 from weave_cli.net.network_definition import Definition, read_subnet
+from weave_cli.router.networks.former_blocks import Block
 
-#: The largest private range. Docker takes its own subnets from the other private ranges.
-_PRIVATE: Final = parse_cidr("10.0.0.0/8")
+#: Prefix length of automatically chosen subnets.
+CHOSEN_PREFIX_LEN: Final = 24
+#: The subnets of the preferred range that are used, by their third byte. Hosts that join later are most
+#: likely to need those at its ends: for LANs and VPNs, and for the 172.16.238.0/24 of Compose's examples.
+_PREFERRED_NUMBERS: Final = range(32, 224)
 _FIRST_BLOCK: Final = parse_cidr("10.48.0.0/12")
 _MAX_BLOCKS: Final = 16
 
@@ -39,17 +48,39 @@ class SubnetSurvey:
     """The hosts' responses about subnets outside the address range.
 
     free_blocks: the blocks of `list_blocks` that overlap no route on any host.
+    is_preferred_free: whether no host has a route or one of Docker's address pools in the preferred range.
     """
 
     free_blocks: tuple[Cidr, ...] = ()
+    is_preferred_free: bool = False
+
+
+def find_preferred(whole: Cidr, seed: str, available: Sequence[Range]) -> Iterator[Block]:
+    """Yield the subnets of the preferred range whose parts are available, in an order that the seed decides.
+
+    Nothing is available before the hosts have divided the address range, so then all parts count.
+    """
+    if whole.network.overlaps(PREFERRED_RANGE.network):
+        return
+    size = 1 << (32 - CHOSEN_PREFIX_LEN)
+    starts = range(whole.network.start, whole.network.end, size)
+    stride = max(1, len(starts) // len(_PREFERRED_NUMBERS))
+    # From the middle of each stride, because the automatic network uses the start of the address range.
+    pairs = list(zip(_PREFERRED_NUMBERS, starts[stride // 2 :: stride], strict=False))
+    first = _derive_position(seed) % len(pairs)
+    for number, start in (*pairs[first:], *pairs[:first]):
+        part = Cidr(start, CHOSEN_PREFIX_LEN)
+        # More than half, which cannot be true on both sides of a partition.
+        if not available or 2 * _count_overlap(part.network, available) > size:
+            yield Block(Cidr(PREFERRED_RANGE.address + number * size, CHOSEN_PREFIX_LEN), part)
 
 
 def list_blocks(whole: Cidr) -> tuple[Cidr, ...]:
     """Blocks of private addresses, as large as the range and outside it; the same on all hosts."""
-    if whole.prefix_len < _PRIVATE.prefix_len:
+    if whole.prefix_len < FALLBACK_RANGE.prefix_len:
         return ()
     size = whole.network.size
-    private = _PRIVATE.network
+    private = FALLBACK_RANGE.network
     first = whole.network.end if whole.address in private else _FIRST_BLOCK.address
     start = first // size * size - private.start
     blocks = (
@@ -70,7 +101,7 @@ def find_free_parts(
     if whole.prefix_len > prefix_len:
         return
     size = 1 << (32 - prefix_len)
-    position = int.from_bytes(hashlib.sha256(seed.encode()).digest()[:4], "big")
+    position = _derive_position(seed)
     ranges = [cidr.network for cidr in taken]
 
     def find_in(area: Sequence[Range]) -> Iterator[Cidr]:
@@ -88,6 +119,10 @@ def find_free_parts(
     candidates = sorted(part for part in partly_available if not overlaps_any(part, taken))
     yield from sorted(candidates, key=lambda part: -_count_overlap(part.usable, available))
     yield from find_in([whole.network])
+
+
+def _derive_position(seed: str) -> int:
+    return int.from_bytes(hashlib.sha256(seed.encode()).digest()[:4], "big")
 
 
 def _rotate_starts(area: Sequence[Range], size: int, position: int) -> Iterator[int]:

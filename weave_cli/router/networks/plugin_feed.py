@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
+from weave_cli.net.addresses import Cidr
 from weave_cli.router_api.network_copies import Copy
 
 #: A running plugin repeats its request at once.
@@ -22,6 +23,8 @@ class PluginFeed:
     def __init__(self, on_copies: Callable[[Mapping[str, Copy] | None], None]) -> None:
         """on_copies: gets the plugin's results, or None when it has stopped."""
         self._on_copies = on_copies
+        #: The ranges from which Docker takes the subnets of its bridges, as the plugin last reported them.
+        self.pools: Sequence[Cidr] = ()
         self._prefix = f"{secrets.token_hex(4)}-"
         self._requested = 1
         self._reported = 0

@@ -9,8 +9,10 @@ from typing import Any, Final
 
 from weave_cli.base.json_values import Json
 from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.host.netlink.route_conflicts import list_routed
 from weave_cli.host.netlink.routes import list_routes
 from weave_cli.net.addresses import Cidr, Range
+from weave_cli.net.chosen_ranges import PREFERRED_RANGE
 from weave_cli.router.context import RouterContext, Subsystem
 from weave_cli.router.datapath.subsystem import DataPathSubsystem
 from weave_cli.router.dns.subsystem import DnsSubsystem
@@ -138,7 +140,9 @@ class NetworksSubsystem(Subsystem):
             FACTS: lambda _: report_facts(
                 [*filter(None, [whole]), *self.directory.subnets()], is_limited=bool(context.limit.names)
             ),
-            FREE_BLOCKS: lambda _: report_free_blocks(whole),
+            FREE_BLOCKS: lambda _: report_free_blocks(
+                whole, self.monitor.feed.pools, self.directory.subnets()
+            ),
             NETWORK_STATE: self.status.respond,
             IN_USE: report_in_use,
         }
@@ -208,11 +212,22 @@ class NetworksSubsystem(Subsystem):
         self._context.pump.run()
 
 
-async def report_free_blocks(whole: Cidr | None) -> Mapping[str, Any]:
-    """Respond to a survey with the blocks that overlap none of this host's routes."""
+async def report_free_blocks(
+    whole: Cidr | None, pools: Collection[Cidr], subnets: Collection[Cidr]
+) -> Mapping[str, Any]:
+    """Respond to a survey with the blocks that overlap none of this host's routes.
+
+    pools: Docker's address pools. subnets: those of the shared networks.
+    """
     blocks = () if whole is None else list_blocks(whole)
     routes = [route for route, _device in await asyncio.to_thread(list_routes)]
-    return {"freeBlocks": [str(block) for block in blocks if not overlaps_any(block, routes)]}
+    free = [block for block in blocks if not overlaps_any(block, routes)]
+    # VPNs keep their routes in other tables. A route into a shared network leads to an exposed host.
+    routed = await asyncio.to_thread(list_routed, [PREFERRED_RANGE])
+    foreign = [route for route in routed if not any(subnet.covers(route) for subnet in subnets)]
+    if not overlaps_any(PREFERRED_RANGE, [*foreign, *pools]):
+        free.append(PREFERRED_RANGE)
+    return {"freeBlocks": list(map(str, free))}
 
 
 async def survey_blocks(inquiries: InquiryService, whole: Cidr | None) -> SubnetSurvey:
@@ -226,6 +241,7 @@ async def survey_blocks(inquiries: InquiryService, whole: Cidr | None) -> Subnet
         free_blocks=tuple(
             block for block in list_blocks(whole) if all(str(block) in blocks for blocks in free)
         ),
+        is_preferred_free=all(str(PREFERRED_RANGE) in blocks for blocks in free),
     )
 
 

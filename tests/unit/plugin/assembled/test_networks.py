@@ -44,6 +44,18 @@ def test_the_default_network_is_created_once_the_router_runs(host, options, expe
     assert list_subnets(host, "weave") == ["10.32.0.0/12"]
 
 
+def test_a_new_subnet_avoids_the_address_pools_that_docker_has_now(host):
+    host.launch()
+    host.create_network("shop")
+    with host.docker_restarting():
+        host.engine.info["DefaultAddressPools"] = [{"Base": "172.17.0.0/12", "Size": 20}]
+    host.wait(10)
+    host.create_network("blog")
+    host.wait(2)
+    assert list_subnets(host, "shop")[0].startswith("172.16.")
+    assert list_subnets(host, "blog")[0].startswith("10.")
+
+
 def test_the_default_network_is_created_after_an_internal_error(host, caplog):
     with patch("weave_cli.plugin.docker_networks.create_network", side_effect=KeyError):
         host.launch()

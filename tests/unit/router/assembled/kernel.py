@@ -216,6 +216,9 @@ class Kernel:
     def list_routes(self):
         return [(route, "eth0") for route in self.routes]
 
+    def list_routed(self, subnets):
+        return [route for route in self.routes if any(route.network.overlaps(own.network) for own in subnets)]
+
     def check_routes(self, own, device):
         _check_overlap(own, self.routes)
 
@@ -339,7 +342,7 @@ _CALLS = {
     "members.subsystem": "find_default_source list_external_ipv4 list_external_ipv6",
     "members.upkeep": "is_own_address",
     "networks.internal_dns_sockets": "_open_socket",
-    "networks.subsystem": "list_routes",
+    "networks.subsystem": "list_routed list_routes",
     "peers.configured_peers": "is_own_address",
     "peers.inquiries": "list_bridge_addresses list_external_ipv4 list_external_ipv6 list_routes read_bridge",
     "peers.listen_address": "is_missing_address",

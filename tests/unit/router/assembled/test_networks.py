@@ -1,6 +1,7 @@
 """Shared networks: their subnets, their state on all hosts, and their effect on addresses and names."""
 
 import asyncio
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -11,6 +12,7 @@ from weave_cli.net.addresses import parse_cidr
 from weave_cli.router.networks.subsystem import FREE_BLOCKS
 
 _SHOP = find_devices("shop")
+_PREFERRED = parse_cidr("172.16.0.0/16")
 
 
 def list_duplicates(host):
@@ -18,11 +20,56 @@ def list_duplicates(host):
     return {row["Address"]: {user["NickName"]: user["IsRightful"] for user in row["Users"]} for row in rows}
 
 
+async def test_new_subnet_is_where_applications_trust_proxies(mesh):
+    host, other = await mesh.launch(2)
+    subnet = parse_cidr(await host.create_network("shop"))
+    assert _PREFERRED.covers(subnet)
+    await settle()
+    addresses = {await each.allocate("_", str(subnet)) for each in (host, other)}
+    assert [parse_cidr(address).subnet for address in addresses] == [subnet, subnet]
+    other.kernel.routes.append(subnet)  # to an exposed host
+    await asyncio.sleep(10)
+    assert _PREFERRED.covers(parse_cidr(await host.create_network("blog")))
+
+
+@pytest.mark.parametrize("route", ["172.16.0.0/24", "172.16.0.0/12"])
+async def test_new_subnet_is_elsewhere_if_another_host_has_a_route_there(mesh, route):
+    host, other = await mesh.launch(2)
+    other.kernel.routes.append(parse_cidr(route))
+    assert parse_cidr("10.48.0.0/12").covers(parse_cidr(await host.create_network("shop")))
+
+
+async def test_new_subnet_is_elsewhere_while_a_host_does_not_protect_the_preferred_range(mesh):
+    """0.11.0 lists only blocks of 10.0.0.0/8."""
+    host, old = await mesh.launch(2)
+    old.router._peers.inquiries.handlers[FREE_BLOCKS] = AsyncMock(
+        return_value={"freeBlocks": ["10.48.0.0/12"]}
+    )
+    assert parse_cidr("10.48.0.0/12").covers(parse_cidr(await host.create_network("shop")))
+
+
+async def test_hosts_that_are_apart_choose_different_subnets(mesh):
+    """With independent choices among the preferred subnets, two dozen on each side would collide."""
+    hosts = await mesh.launch(2)
+    for host in hosts:
+        await host.allocate("_")
+    await settle()
+    for host in hosts:
+        await host.stop()
+    subnets = set()
+    for host in hosts:
+        await host.start()
+        subnets |= {await host.create_network(f"{host.name}-{number}") for number in range(24)}
+        await host.stop()
+    assert len(subnets) == 48
+    assert all(_PREFERRED.covers(parse_cidr(subnet)) for subnet in subnets)
+
+
 async def test_chosen_subnet_avoids_the_routes_of_every_host(mesh):
     host, other = await mesh.launch(2)
     (response,) = await host.call("GET", f"/inquiry/{FREE_BLOCKS}")
     first, second, third, *_ = map(parse_cidr, response["content"]["freeBlocks"])
-    host.kernel.routes.append(first)
+    host.kernel.routes += [first, _PREFERRED]
     other.kernel.routes.append(second)
     subnet = parse_cidr(await host.create_network("shop"))
     assert subnet.address in third.network
