@@ -200,7 +200,7 @@ class RouterOptions(DaemonOptions):
         "IP",
         "Address of this host to use for connections with peers (default: all)",
         parse=lambda text: text or None,
-        normalize=lambda text: normalize_ip(text) if text else None,
+        normalize=lambda text: text and normalize_ip(text),
     )
     port: int = Section.HOST.option(
         "--port",

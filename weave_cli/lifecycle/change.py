@@ -25,7 +25,7 @@ from weave_cli.deploy.systemd.service_units import UNITS
 from weave_cli.engine.connection.docker_retry import DockerRetry
 from weave_cli.lifecycle import goals, interrupted_changes, notices, record, user_owned_notices
 from weave_cli.lifecycle.checks import daemons as checks
-from weave_cli.lifecycle.checks.proxy import find_proxy_obstacle
+from weave_cli.lifecycle.checks.proxy import confirm_ca, find_proxy_obstacle, is_weaker_than_docker
 from weave_cli.lifecycle.checks.releases import check_upgrade
 from weave_cli.lifecycle.executor import execute
 from weave_cli.lifecycle.membership.enrolment import Enrolment
@@ -144,7 +144,7 @@ def _recover_and_plan(
     goal = _omit_unsupported_proxy(session, options, make_goal(request))
     if goal.upgrades:
         request, goal = _follow_host(session, request, goal)
-    return Change(session, request, _check_goal(session, state, goal), unrestored)
+    return Change(session, request, _check_goal(session, options, state, goal), unrestored)
 
 
 def _follow_host(
@@ -157,6 +157,8 @@ def _follow_host(
         state = replace(state, missing_files=tuple(session.host.list_missing_files("plugin" in running)))
     changes = list_host_changes(session.client, session.settings, goal.config, running)
     outdated = goal.run.intersection(change.component for change in changes)
+    if "proxy" in goal.run and is_weaker_than_docker(goal.config.values("proxy"), session.settings):
+        outdated |= {"proxy"}
     return replace(request, state=state), replace(goal, recreate=goal.recreate | outdated)
 
 
@@ -195,11 +197,14 @@ def _omit_unsupported_proxy(session: Session, options: LaunchOptions, goal: Goal
     return replace(goal, config=config, run=goal.run - {"proxy"})
 
 
-def _check_goal(session: Session, state: HostState, goal: Goal) -> Goal:
+def _check_goal(session: Session, options: LaunchOptions, state: HostState, goal: Goal) -> Goal:
     """Raise WeaveError if a new daemon cannot start. Returns the goal with the proxy's defaults."""
     config = goal.config
     checks.check_values(config, goal.run)
     created = Planner(goal, state).plan().created
+    if "proxy" in goal.run.intersection(created):
+        values = confirm_ca(config.values("proxy"), session.settings, is_given=bool(options.tlscacert))
+        config = config.with_values("proxy", values)
     for name in created:
         if goal.is_service(name):
             services.check_name(UNITS[name])

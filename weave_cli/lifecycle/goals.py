@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, replace
 
@@ -11,7 +12,7 @@ from weave_cli.base.escaping import join_words
 from weave_cli.base.host_port import move_port
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
-from weave_cli.deploy.config import flags
+from weave_cli.deploy.config import exemptions, flags
 from weave_cli.deploy.config.extra_options import parse_extra_options
 from weave_cli.deploy.config.host_config import CONFIG_FILE, HostConfig
 from weave_cli.deploy.config.launch_options import COMPONENTS, Component, LaunchOptions
@@ -21,6 +22,7 @@ from weave_cli.deploy.config.values import (
     MESH_WIDE,
     PERMANENT,
     PROTECTIONS,
+    TLS_FILES,
     Section,
     Values,
     collect_values,
@@ -73,6 +75,8 @@ def apply_options(
     for section in sections:
         stored = config.values(section)
         values = {name: value for name, value in stored.items() if keeps_stored or name in PROTECTIONS}
+        if section == "proxy" and exemptions.opens_port(stored, given):
+            values.pop(flags.NO_DETECT_TLS, None)
         values |= select_values(section, given)
         config = config.with_values(section, {name: values[name] for name in values.keys() - options.unset})
     return _set_permanent(config, permanent)
@@ -103,7 +107,7 @@ def make_launch_goal(request: LaunchRequest, only: Component | None) -> Goal:
 
     is_encrypted_router_running = "router" in launched and bool(config.password)
     if is_encrypted_router_running and enrolment.is_member():
-        _check_has_protections(request)
+        _check_has_protections(request, "router", "this host is already a member of that mesh")
         request.reporter.notice("This host is already a member of that mesh.", NoticeCode.NOTHING_TO_DO)
     elif "router" in wanted:
         config = _configure_router(request, keeps_stored=keeps_stored)
@@ -115,6 +119,8 @@ def make_launch_goal(request: LaunchRequest, only: Component | None) -> Goal:
             config = changed
         elif name == "plugin":
             _warn_if_plugin_differs(request, changed)
+        else:
+            _check_has_protections(request, name, "the proxy is already running")
     if is_full_launch:
         omitted = (name for name in COMPONENTS if name not in wanted and not state.find_running(name))
         config = replace(config, disabled=frozenset(omitted))
@@ -134,14 +140,17 @@ def make_launch_goal(request: LaunchRequest, only: Component | None) -> Goal:
     )
 
 
-def _check_has_protections(request: LaunchRequest) -> None:
-    """Refuse a repeated join that adds a protection, because the running router would not get it."""
-    given = select_values("router", request.options.daemon_values)
-    stored = request.state.config.values("router")
-    added = {flag: given[flag] for flag in PROTECTIONS & given.keys() if given[flag] != stored.get(flag)}
+def _check_has_protections(request: LaunchRequest, component: Component, situation: str) -> None:
+    """Refuse a launch that gives a protection to a running daemon, which would not get it."""
+    given = select_values(component, collect_values(request.options, request.settings))
+    given |= {flag: os.path.abspath(given[flag]) for flag in given.keys() & TLS_FILES}  # as they are stored
+    stored = request.state.config.values(component)
+    # The router enforces the permanent options, and the proxy only explains them.
+    protections = PROTECTIONS if component == "router" else PROTECTIONS.difference(PERMANENT)
+    added = {flag: given[flag] for flag in protections & given.keys() if given[flag] != stored.get(flag)}
     if options := " ".join(format_values(added)):
         raise AlreadyRunningError(
-            f"this host is already a member of that mesh, and runs without {options}",
+            f"{situation}, and runs without {options}",
             hint=f"To change that, run: weave relaunch {options}",
         )
 
@@ -166,6 +175,8 @@ def _warn_if_plugin_differs(request: LaunchRequest, wanted: HostConfig) -> None:
 def _configure_router(request: LaunchRequest, *, keeps_stored: bool) -> HostConfig:
     options = request.options
     old = request.state.config
+    if options.has_empty_host and "router" not in old.daemons:
+        raise UsageError("--host is empty", hint="Give an address, or omit it to listen on all addresses.")
     kept = dict(old.values("router"))
     if (options.encrypt or options.token) and not options.has(flags.RESUME):
         kept.pop(flags.TRUSTED_SUBNETS, None)  # an exemption from encryption must be asked for each time
@@ -177,6 +188,7 @@ def _configure_router(request: LaunchRequest, *, keeps_stored: bool) -> HostConf
         config = config.with_values("router", {**config.values("router"), "--port": kept[flags.PORT]})
     config = replace(config, peers=options.peers or (old.peers if keeps_stored else ()))
     config = request.enrolment.prepare(old, config, keeps_stored=keeps_stored, is_launch=True)
+    config = exemptions.drop_for_new_encryption(old, config, options, is_joining=request.enrolment.is_joining)
     if options.has(flags.RESUME) and not can_resume(old) and config.password is None:
         raise HostError(
             f"nothing to resume: {CONFIG_FILE} has no options of an earlier launch",
@@ -274,6 +286,9 @@ def make_relaunch_goal(request: LaunchRequest, recreate: Collection[Component], 
     config = _change_config(request, recreate)
     if "router" in config.daemons:
         config = enrolment.prepare(state.config, config, keeps_stored=True, is_launch=False)
+        config = exemptions.drop_for_new_encryption(
+            state.config, config, request.options, is_joining=enrolment.is_joining
+        )
         _check_stays_in_mesh(request, config, force=force)
         config = _move_peers(request, config)
     run = frozenset(filter(config.should_run, COMPONENTS))

@@ -27,6 +27,12 @@ class ListenAddress:
         """Whether `weave env` and `weave config` can pass it through a shell."""
         return is_plain_word(str(self).replace("[", "").replace("]", ""))
 
+    def covers(self, other: ListenAddress) -> bool:
+        """Whether every client of `other` also reaches this address."""
+        wildcards = ("::",) if ":" in other.address else ("", ANY_ADDRESS)
+        has_address = self.address in (other.address, *wildcards)
+        return has_address and (self.path, self.port) == (other.path, other.port)
+
     def __str__(self) -> str:
         if self.path is not None:
             return f"unix://{self.path}"

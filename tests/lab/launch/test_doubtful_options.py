@@ -5,19 +5,21 @@ from __future__ import annotations
 import pytest
 
 from tests.lab.harness.hosts import LabHost
+from tests.lab.helpers.checks import assert_refused
 from tests.lab.helpers.remote_docker import listening
 
 
 def test_launch_warns_and_commands_bypass_the_proxy(host: LabHost) -> None:
+    assert_refused(host.sh('WEAVE_PASSWORD="$UNSET" weave launch'), "WEAVE_PASSWORD is set, but empty")
     host.run("ip route add 10.7.0.0/24 dev lo")
     launch = host.sh(
-        "weave launch --password \"$UNSET\" --mesh-network-name ' ' --ipalloc-default-subnet 10.0.0.0/8"
+        "weave launch --mesh-network-name ' ' --ipalloc-default-subnet 10.0.0.0/8"
         " --dns-listen-address 127.0.0.1:5300 --dns-domain my_corp.local -H unix:///run/wp.sock",
         timeout=180,
     )
     host.run("ip route del 10.7.0.0/24")
     assert launch.status == 0, launch
-    for warning in ("--password is set, but empty", "takes no port", "search domain", "the default subnet"):
+    for warning in ("takes no port", "search domain", "the default subnet"):
         assert launch.stderr.count(warning) == 1, launch
     assert host.run("docker network ls -q --filter driver=weavemesh") == ""
     assert "my_corp.local" in host.sh("docker run --rm $(weave dns-args) busybox true").stderr

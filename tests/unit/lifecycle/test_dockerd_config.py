@@ -172,7 +172,7 @@ def test_options_override_dockers_configuration(tmp_path: Path) -> None:
         return choose_tls(make_launch_options(**options), settings, read=read)
 
     assert choose(no_detect_tls=True) == {}
-    assert choose(tls=True) == unverified
+    assert choose(_config(), tls=True) == choose(tls=True, no_detect_tls=True) == unverified
     assert choose(tlsverify=True) == verified
     assert choose(_config()) == {}
     assert choose(_config(), tlscert=f"{tmp_path}/cert.pem") == unverified

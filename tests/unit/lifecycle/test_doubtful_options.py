@@ -12,7 +12,6 @@ from weave_cli.net.addresses import parse_cidr
 @pytest.mark.parametrize(
     ("options", "correction", "warning"),
     [
-        ({"password": ""}, {"encrypt": True}, "--password is set, but empty"),
         ({"dns_listen_address": "127.0.0.1:5300"}, {"dns_listen_address": "127.0.0.1:53"}, "takes no port"),
         ({"dns_domain": "my_corp.local"}, {"dns_domain": "my-corp.local."}, "search domain"),
         ({"dns_domain": "corp-.local"}, {"no_dns": True}, "search domain"),

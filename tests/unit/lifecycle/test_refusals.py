@@ -26,11 +26,6 @@ def test_a_launch_with_an_impossible_option_starts_nothing(machine, options, mes
     check_refused(machine, machine.launch, message, **options)
 
 
-def test_an_empty_token_never_starts_an_unencrypted_mesh(machine):
-    machine.variables["WEAVE_JOIN"] = ""
-    check_refused(machine, machine.launch, "WEAVE_JOIN is set, but empty")
-
-
 def test_a_relaunch_needs_an_earlier_launch(machine):
     check_refused(machine, machine.relaunch, "no stored configuration")
 

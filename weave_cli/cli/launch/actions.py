@@ -23,7 +23,7 @@ from weave_cli.deploy.builds import warn_about_outdated
 from weave_cli.deploy.config import flags
 from weave_cli.deploy.config.host_config import HostConfig, read_config
 from weave_cli.deploy.config.launch_options import Component, LaunchOptions, make_launch_options
-from weave_cli.deploy.config.values import NAMES, parse_name
+from weave_cli.deploy.config.values import NAMES, TLS_FILES, parse_name
 from weave_cli.deploy.status import read_report
 from weave_cli.deploy.systemd import services
 from weave_cli.host.system import systemd
@@ -129,6 +129,9 @@ def read_options(parameters: dict[str, Any]) -> LaunchOptions:
     path = parameters.pop("join_file", None)
     unset = context.meta[FALSE_FLAGS].union(map(parse_name, parameters.pop("unset", ())))
     options = make_launch_options(**parameters, unset=unset)
+    for flag in TLS_FILES:
+        if parameters.get(flag.removeprefix("--")) == "":  # ignoring it could leave the proxy's port open
+            raise click.UsageError(f"{flag} is empty. Give a file, or omit the option.", context)
     if has_router:
         options = add_token(options, text, path)
     if options.has(flags.RESUME) and options.peers:

@@ -126,9 +126,14 @@ _LISTEN_HELP: Final = (
 
 _tls_options = stack(
     click.option("--no-detect-tls", is_flag=True, help="Ignore the TLS options of the Docker daemon"),
-    click.option("--tls", is_flag=True, help="Use TLS on TCP ports"),
+    click.option("--tls", is_flag=True, help="Use TLS on TCP ports; verify clients if Docker does"),
     click.option("--tlsverify", is_flag=True, help="Use TLS and verify client certificates"),
-    click.option("--tlscacert", type=click.Path(), metavar="FILE", help="CA certificate to verify clients"),
+    click.option(
+        "--tlscacert",
+        type=click.Path(),
+        metavar="FILE",
+        help="Admit only clients with a certificate from this CA",
+    ),
     click.option("--tlscert", type=click.Path(), metavar="FILE", help="TLS certificate of the proxy"),
     click.option("--tlskey", type=click.Path(), metavar="FILE", help="TLS key of the proxy"),
 )

@@ -29,6 +29,8 @@ class LaunchOptions:
 
     daemon_values: Mapping[str, str | int] = field(default_factory=dict)
     """The daemons' options that were given, by flag. A switch has the value True."""
+    has_empty_host: bool = False
+    """Whether --host was given without an address, which otherwise counts as omitting it."""
     peers: tuple[str, ...] = ()
     no_restart: bool = False
     wait: float | None = None
@@ -86,7 +88,9 @@ def make_launch_options(**parameters: Any) -> LaunchOptions:
     if (count := values.pop(flags.INIT_PEER_COUNT)) is not None:
         values[flags.IPALLOC_INIT] = str(choose_ipam_init(values[flags.IPALLOC_INIT], count))
     given = {flag: value for flag, value in values.items() if _is_set(value)}
-    return LaunchOptions(daemon_values=given, **parameters)
+    if has_empty_host := given.get(flags.HOST) == "":
+        del given[flags.HOST]
+    return LaunchOptions(daemon_values=given, has_empty_host=has_empty_host, **parameters)
 
 
 def _is_set(value: object) -> bool:

@@ -57,7 +57,8 @@ _AS_OPTION: Final = {
     "WEAVE_STATUS_ADDR": "--status-addr",
 }
 _TLS_SWITCHES: Final = ("--no-detect-tls", "--tls", "--tlsverify")
-_TLS: Final = (*_TLS_SWITCHES, "--tlscacert", "--tlscert", "--tlskey")
+TLS_FILES: Final = ("--tlscacert", "--tlscert", "--tlskey")
+_TLS: Final = (*_TLS_SWITCHES, *TLS_FILES)
 #: A launch keeps these even if it drops the other stored options, because their defaults are more open.
 PROTECTIONS: Final = frozenset(
     {*PERMANENT, flags.HOST, "--no-discovery", "--no-default-ipalloc", *_TLS} - {flags.NO_DETECT_TLS}

@@ -23,7 +23,10 @@ CERTIFICATE_FILES: Final = {"tlscacert": "ca.pem", "tlscert": "cert.pem", "tlske
 _SWITCHES: Final = ("tls", "tlsverify")
 #: Tolerance for a file that was written right before dockerd started.
 _CLOCK_SLACK_S: Final = 2.0
-_OPTIONS: Final = "-H for the address, and --tls or --tlsverify with their files, or --no-detect-tls."
+_OPTIONS: Final = (
+    "-H for the address, and --tlsverify with its files. --no-detect-tls needs no files, but without"
+    " --tlscacert it admits any client."
+)
 _HINT: Final = f"Configure the proxy explicitly: {_OPTIONS}"
 
 

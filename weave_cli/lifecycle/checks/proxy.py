@@ -5,15 +5,17 @@ from __future__ import annotations
 import ipaddress
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from typing import Final
 from urllib.parse import urlsplit
 
-from weave_cli.base.errors import UsageError
-from weave_cli.base.host_files import on_host
+from weave_cli.base.errors import HostError, UsageError
+from weave_cli.base.host_files import on_host, read_small_file
 from weave_cli.base.host_port import WILDCARDS
 from weave_cli.base.names import PROXY_PORT, PROXY_SOCKET
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings, host_root
+from weave_cli.deploy.config import flags
 from weave_cli.deploy.config.launch_options import LaunchOptions
 from weave_cli.deploy.config.values import Values, expand_values
 from weave_cli.engine.connection.client import Docker
@@ -140,7 +142,8 @@ def choose_tls(
 ) -> dict[str, str]:
     """Return the given certificates, or else those of Docker's own ports; empty for no TLS.
 
-    If Docker requires client certificates, so does the proxy. Raises UsageError for missing files, and
+    Clients need a certificate if there is a CA, or if Docker requires one. No option takes that away, so it
+    does not matter which options were given and which were kept. Raises UsageError for missing files, and
     HostError if Docker's configuration is unknown.
     """
     given = {"tlscert": options.tlscert, "tlskey": options.tlskey, "tlscacert": options.tlscacert}
@@ -150,17 +153,69 @@ def choose_tls(
     }
     has_tls = options.tls or options.tlsverify
     verifies = options.tlsverify
-    if not has_tls and not options.no_detect_tls:
-        dockerd = read(settings)
-        has_tls = dockerd.has_tls
+    if _follows_docker(options) and not all(given.values()) and (dockerd := read(settings)).has_tls:
+        # With --tls, only the CA is Docker's.
+        defaults = {**defaults, "tlscacert": dockerd.files["tlscacert"]} if options.tls else dockerd.files
+        has_tls = True
         verifies = dockerd.verifies
-        defaults = dockerd.files if has_tls else defaults
     if not has_tls and not any(given.values()):
         return {}
-    # --tlscacert alone means that client certificates are to be checked.
-    if not verifies and (options.tlscacert is None or options.tls):
+    if not verifies and options.tlscacert is None:
         del given["tlscacert"]
     return {option: _check_file(option, path or defaults[option]) for option, path in given.items()}
+
+
+def _follows_docker(options: LaunchOptions) -> bool:
+    return not (options.tlsverify or options.no_detect_tls)
+
+
+def is_weaker_than_docker(values: Values, settings: Settings) -> bool:
+    """Whether Docker's ports have got a protection that the proxy's lack, and that it would now adopt."""
+    options, settings = expand_values(values, settings)
+    if (dockerd := _read_followed(options, settings)) is None:
+        return False
+    if dockerd.verifies:
+        return options.tlscacert is None or _find_other_ca(options, dockerd) is not None
+    return dockerd.has_tls and options.tlscert is None
+
+
+def confirm_ca(values: Values, settings: Settings, *, is_given: bool) -> Values:
+    """Return the proxy's values, with --tlsverify if the user has chosen another CA than Docker's.
+
+    Raises UsageError if such a CA was only kept. It may be one that Docker has since replaced, and then it
+    would admit clients that Docker refuses.
+    """
+    options, settings = expand_values(values, settings)
+    dockerd = _read_followed(options, settings)
+    if dockerd is None or (other := _find_other_ca(options, dockerd)) is None:
+        return values
+    if not is_given:
+        raise UsageError(
+            f"the proxy's stored CA {options.tlscacert} differs from Docker's, {other}",
+            hint="Repeat the command with --tlscacert and the CA whose clients the proxy is to admit.",
+        )
+    # --tlsverify ends the detection, which has supplied the other files.
+    files = choose_tls(options, settings)
+    return {**values, **{f"--{option}": path for option, path in files.items()}, flags.TLSVERIFY: True}
+
+
+def _read_followed(options: LaunchOptions, settings: Settings) -> DockerdConfig | None:
+    """Return Docker's configuration if it is known, and applies to a port of the proxy."""
+    has_port = any(list_proxy_ports(options)) if options.listen else not _uses_socket(settings)
+    if has_port and _follows_docker(options):
+        with suppress(HostError):  # `choose_tls` refuses a new proxy that depends on it
+            return read_dockerd_config(settings)
+    return None
+
+
+def _find_other_ca(options: LaunchOptions, dockerd: DockerdConfig) -> str | None:
+    """Return the CA with which Docker verifies clients, if the proxy has a different one."""
+    own, other = options.tlscacert, dockerd.files.get("tlscacert")
+    if own and other and dockerd.verifies:
+        with suppress(OSError):  # `choose_tls` reports a missing file
+            if read_small_file(on_host(os.path.abspath(own))) != read_small_file(on_host(other)):
+                return other
+    return None
 
 
 def _check_file(option: str, path: str | None) -> str:

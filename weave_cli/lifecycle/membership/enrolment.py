@@ -59,7 +59,7 @@ from weave_cli.host.system.identity import choose_peer_name
 from weave_cli.lifecycle.membership import admission
 from weave_cli.lifecycle.membership.join_client import JoinClient
 from weave_cli.lifecycle.membership.overlay_warning import warn_without_overlay
-from weave_cli.lifecycle.membership.passwords import choose_password
+from weave_cli.lifecycle.membership.passwords import check_not_blank, choose_password
 from weave_cli.net.join_advice import (
     RESET_COST,
     advise_on_joining,
@@ -128,6 +128,8 @@ class Enrolment:
         password = None
         if options.has_password or not is_unset:
             password = choose_password(options, self._settings, self._reporter)
+        if password is not None:
+            check_not_blank(password, old.password)
         if old.is_member and not self._read_members():
             return self._replace_lost_key(old, new, password, is_launch=is_launch)
         if old.is_member:
@@ -151,7 +153,7 @@ class Enrolment:
             if not self._read_members():  # without a key, a killed launch would look like a lost volume
                 self._members = {"key": os.urandom(_SECRET_SIZE).hex()}
         if password is None:
-            self._check_empty_variables()
+            self._check_empty_secrets(old)
         return replace(new, password=password, is_member=options.encrypt)
 
     def _generate_secret(self) -> bytes:
@@ -162,10 +164,10 @@ class Enrolment:
             )
         return base64.b64encode(os.urandom(_SECRET_SIZE))
 
-    def _check_empty_variables(self) -> None:
-        """Refuse an empty WEAVE_JOIN, and warn about an empty password.
+    def _check_empty_secrets(self, old: HostConfig) -> None:
+        """Refuse to start unencrypted because of an empty value, which usually means that a look-up failed.
 
-        An empty variable usually means that a secret look-up has failed.
+        A host that already runs without a password must still start, for example from a script at boot.
         """
         if self._settings.join == "":
             raise UsageError(
@@ -173,10 +175,18 @@ class Enrolment:
                 hint="Set it to a token from 'weave invite', or unset it to start an unencrypted mesh.",
                 code=Code.BAD_TOKEN,
             )
-        if "" in (self._options.password, self._settings.password):  # Weave Net's scripts mean no password
-            source = "--password" if self._options.password == "" else "WEAVE_PASSWORD"
-            warning = f"WARNING: {source} is set, but empty, so traffic is not encrypted."
-            self._reporter.notice(warning, NoticeCode.IGNORED)
+        if "" not in (self._options.password, self._settings.password):
+            return
+        source = "--password" if self._options.password == "" else "WEAVE_PASSWORD"
+        if "router" not in old.daemons:
+            remedy = "omit" if self._options.password == "" else "unset"
+            raise UsageError(
+                f"{source} is set, but empty",
+                hint=f"Set it to the mesh's password, or {remedy} it to start an unencrypted mesh.",
+                code=Code.BAD_PASSWORD,
+            )
+        warning = f"WARNING: {source} is set, but empty, so traffic is not encrypted."
+        self._reporter.notice(warning, NoticeCode.IGNORED)
 
     def _replace_lost_key(
         self, old: HostConfig, new: HostConfig, password: bytes | None, *, is_launch: bool

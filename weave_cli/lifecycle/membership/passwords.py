@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 import sys
 from collections.abc import Sequence
 from typing import Final
@@ -34,7 +35,7 @@ def read_passwords_for_remote(paths: Sequence[str]) -> bytes:
 def choose_password(options: LaunchOptions, settings: Settings, reporter: Reporter) -> bytes | None:
     """Return the content of the router's password file, or None without a password. Raises UsageError.
 
-    Options take precedence over WEAVE_PASSWORD; an empty --password means none. Invisible bytes stay part of
+    Options take precedence over WEAVE_PASSWORD; an empty value counts as none. Invisible bytes stay part of
     the password, because running meshes may use them on all hosts, but cause a warning.
     """
     passwords = _read(options, settings)
@@ -49,6 +50,17 @@ def choose_password(options: LaunchOptions, settings: Settings, reporter: Report
             NoticeCode.PASSWORD_UNCLEAN,
         )
     return _join([password for _, password in passwords]) if passwords else None
+
+
+def check_not_blank(passwords: bytes, stored: bytes | None) -> None:
+    """Refuse a new password that anyone can guess, such as an empty value from a file with CRLF line ends."""
+    new = split_passwords(passwords)[0]
+    if not new.removeprefix(codecs.BOM_UTF8).strip() and new not in split_passwords(stored or b""):
+        raise UsageError(
+            "the password is empty, apart from white space",
+            hint="Check the file or the variable that it comes from.",
+            code=Code.BAD_PASSWORD,
+        )
 
 
 def _read(options: LaunchOptions, settings: Settings) -> list[tuple[str | None, bytes]]:

@@ -84,7 +84,7 @@ def test_newer_format_is_refused_and_kept(path):
 
 def test_every_lasting_option_of_the_command_is_stored():
     apart = {"daemon_values", "peers", "plugin", "proxy", "password", "password_file", "encrypt", "token"}
-    for name in {field.name for field in fields(LaunchOptions)} - apart - {"wait", "unset"}:
+    for name in {field.name for field in fields(LaunchOptions)} - apart - {"wait", "unset", "has_empty_host"}:
         values = collect_values(LaunchOptions(**{name: ["x"]}), read_settings({}))
         assert getattr(expand_values(values, read_settings({}))[0], name) == ["x"]
 

@@ -109,7 +109,7 @@ def _check_proxy(command: Sequence[str], stored_listeners: Sequence[str]) -> Fin
         code,
         f"the proxy accepts any client that can reach {' or '.join(map(str, exposed))}",
         why="access to Docker gives root access to this host",
-        fix=advise("Require client certificates with --tlsverify, or listen only locally.")
+        fix=advise("Require client certificates with --tlscacert, or listen only locally.")
         + decide("That cuts off the proxy's clients on other hosts", f"weave relaunch {options}"),
     )
 
