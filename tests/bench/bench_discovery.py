@@ -24,7 +24,7 @@ from weave_cli.router_api.discovery import ContainerDetails
 
 
 async def _measure(path: Path, program: Path) -> None:
-    api, requests = DiscoveryApi("shop", lambda: asyncio.sleep(0)), 0
+    api, requests = DiscoveryApi("shop", lambda _: asyncio.sleep(0)), 0
     containers = {
         name: Container(id=name, name=name, host="host", record=make_record(name), details=ContainerDetails())
         for name in (f"{number:064}" for number in range(501))

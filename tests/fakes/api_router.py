@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, Final, cast
+from unittest.mock import AsyncMock
 
 import aiohttp
 from yarl import URL
@@ -205,6 +206,7 @@ class ApiRouter:
             persistent=PersistentNames(self.store),
             former=RecoveringNames(self.registry, [], self.clock),
             containers=self.records,
+            set_port_published=AsyncMock(),
         )
         pump = SimpleNamespace(run=self.pump, run_for_caller=self.pump)
         context: Any = SimpleNamespace(

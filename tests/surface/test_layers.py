@@ -197,6 +197,8 @@ PURE = (
     "weave_cli.router.discovery.filters",
     "weave_cli.router.discovery.messages",
     "weave_cli.router.discovery.publisher",
+    "weave_cli.router.discovery.readers",
+    "weave_cli.router.discovery.sites",
     "weave_cli.router.discovery.subscription",
     "weave_cli.router.discovery.traefik_labels",
     "weave_cli.router.dns.records.messages",

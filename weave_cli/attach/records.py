@@ -129,6 +129,11 @@ def read_network_owner(container: RunningContainer) -> str:
     return owner if kind == "container" else ""
 
 
+def has_record_without_network(container: RunningContainer) -> bool:
+    """Whether discovery needs the container's record even if it is on no weave network."""
+    return bool(read_network_owner(container) or container.discovery_mounts)
+
+
 def read_project(labels: Mapping[str, str], *, is_hook: bool = False) -> str:
     """The Compose project that created a container; empty if there is none.
 
@@ -140,7 +145,7 @@ def read_project(labels: Mapping[str, str], *, is_hook: bool = False) -> str:
 def make_record(container: RunningContainer, scopes: Mapping[str, NameScope]) -> ContainerRecord | None:
     """Build a container's record for weaveDNS; None if the container is on no weave network.
 
-    A sidecar gets a record without endpoints, which only discovery uses.
+    A sidecar and a reader of discovery's socket get a record without endpoints, which only discovery uses.
     """
     records = [
         record
@@ -151,7 +156,8 @@ def make_record(container: RunningContainer, scopes: Mapping[str, NameScope]) ->
     if link := find_attached_link(container):
         records.append(_make_attached_record(link))
     if not records and not read_network_owner(container):
-        return None
+        name = container.name[:MAX_TEXT_LENGTH]
+        return ContainerRecord(id=container.id, name=name) if container.discovery_mounts else None
     record = ContainerRecord(
         id=container.id,
         name=container.name[:MAX_TEXT_LENGTH],
@@ -178,6 +184,7 @@ def make_details(
         network_of=read_network_owner(container),
         is_hook=container.is_compose_hook,
         used_labels=used_labels,
+        sockets=() if "" in container.discovery_mounts else container.discovery_mounts,
     )
     return details if len(json.dumps(format_details(details))) <= MAX_DETAILS_BYTES else None
 

@@ -43,12 +43,16 @@ def list_used_labels(details: ContainerDetails, file_text: str = "") -> set[str]
     return set(_REFERENCE.findall(" ".join([*_list_settings(details), _COMMENT.sub("", file_text)])))
 
 
-def read_used_labels(client: Docker, container_id: str) -> tuple[str, ...]:
-    """Like `list_used_labels`, with the file that Traefik would load. Raises DockerError."""
+def read_used_labels(client: Docker, container_id: str) -> tuple[str, ...] | None:
+    """Like `list_used_labels`, with the file that Traefik would load. Raises DockerError.
+
+    Returns None for a container that is not a Traefik.
+    """
     with docker_errors(f"read Traefik's settings in container {container_id[:12]}"):
         details = cast("ContainerDetails", client.api.inspect_container(container_id))
-        paths = _list_paths(details) if _is_traefik(details) else []
-        texts = (_read_file(client, container_id, path) for path in paths)
+        if not _is_traefik(details):
+            return None
+        texts = (_read_file(client, container_id, path) for path in _list_paths(details))
         return tuple(sorted(list_used_labels(details, next(filter(None, texts), ""))))
 
 

@@ -15,6 +15,7 @@ from weave_cli.base.names import (
     COMPONENT_LABEL,
     CONTENT_LABEL,
     DISCOVERY_DIRECTORY,
+    DISCOVERY_MOUNT,
     LABEL,
     WAIT_MOUNTS,
     WAIT_PROGRAM,
@@ -142,7 +143,8 @@ class RunningContainer:
     created: str = ""
     """The time of its creation, as in RFC 3339."""
     exposed_ports: tuple[str, ...] = ()
-    reads_discovery: bool = False
+    discovery_mounts: tuple[str, ...] = ()
+    """The networks whose discovery sockets it mounts; an empty name stands for all."""
     labels: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False)
 
     @property
@@ -243,7 +245,7 @@ def read_running(details: ContainerDetails | None) -> RunningContainer | None:
         image=config.get("Image") or "",
         created=details.get("Created") or "",
         exposed_ports=_read_exposed_ports(details),
-        reads_discovery=mounts_from(details, DISCOVERY_DIRECTORY),
+        discovery_mounts=read_discovery_mounts(details),
         labels=labels,
     )
 
@@ -344,6 +346,16 @@ def read_labels(row: ContainerRow | NetworkRow) -> Mapping[str, str]:
 def mounts_from(row: AnyContainer, directory: str) -> bool:
     sources = (PurePosixPath(mount.get("Source") or "") for mount in row.get("Mounts") or ())
     return any(source.is_relative_to(directory) for source in sources)
+
+
+def read_discovery_mounts(row: AnyContainer) -> tuple[str, ...]:
+    """See RunningContainer.discovery_mounts. The router's own mount does not count."""
+    return tuple(
+        "".join(source.relative_to(DISCOVERY_DIRECTORY).parts[:1])
+        for mount in row.get("Mounts") or ()
+        if (source := PurePosixPath(mount.get("Source") or "")).is_relative_to(DISCOVERY_DIRECTORY)
+        if mount.get("Destination") != DISCOVERY_MOUNT
+    )
 
 
 def read_endpoints(details: AnyContainer) -> tuple[NetworkEndpoint, ...]:

@@ -6,7 +6,13 @@ import re
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from weave_cli.engine.container_values import RunningContainer, is_wrapper, read_endpoints, read_row_name
+from weave_cli.engine.container_values import (
+    RunningContainer,
+    is_wrapper,
+    read_discovery_mounts,
+    read_endpoints,
+    read_row_name,
+)
 
 if TYPE_CHECKING:
     from weave_cli.engine.api_types import ContainerRow
@@ -34,5 +40,6 @@ def read_listed(row: ContainerRow) -> RunningContainer:
         image=row.get("Image") or "",
         created=datetime.fromtimestamp(row.get("Created") or 0, UTC).isoformat(),
         exposed_ports=tuple(sorted(ports)),
+        discovery_mounts=read_discovery_mounts(row),
         labels=labels,
     )

@@ -52,6 +52,20 @@ def list_discovery_subscriptions() -> Call[dict[str, list[str]]]:
     )
 
 
+def list_shared_prefixes() -> Call[list[str] | None]:
+    """The label prefixes that other hosts may choose; None if they may choose any."""
+    return Call(
+        method="GET",
+        path="/discovery-prefixes",
+        read=lambda response: (responses.find_json(response) or {}).get("prefixes"),
+    )
+
+
+def put_shared_prefixes(prefixes: Iterable[str]) -> Call[None]:
+    form = tuple(("prefix", prefix) for prefix in prefixes)
+    return Call(method="PUT", path="/discovery-prefixes", form=form, read=responses.check)
+
+
 def enable_discovery(
     name: str, network_id: str, prefixes: Iterable[str], *, has_real_names: bool
 ) -> Call[None]:
@@ -79,6 +93,7 @@ def _read_containers(response: Response) -> list[ContainerRecord]:
 def _read_discovery(response: Response) -> list[DiscoveryStatus] | None:
     if response.status == 404:
         return None
-    # 0.10.3 does not send these keys.
-    defaults: dict[str, list[str]] = {"withheldLabels": [], "usedLabels": [], "olderHosts": []}
+    # Earlier routers do not send these keys.
+    keys = ("withheldLabels", "usedLabels", "olderHosts", "refusedPrefixes")
+    defaults: dict[str, list[str]] = {key: [] for key in keys}
     return [defaults | row for row in responses.read_json(response)]

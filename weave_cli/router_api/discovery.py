@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final, TypedDict
@@ -19,7 +19,7 @@ ONEOFF_LABEL: Final = "com.docker.compose.oneoff"
 COMPOSE_LABELS: Final = (PROJECT_LABEL, SERVICE_LABEL, ONEOFF_LABEL)
 #: Discovery adds it to every container.
 HOST_LABEL: Final = "works.weave.host"
-_MAX_PREFIXES: Final = 32
+MAX_PREFIXES: Final = 32
 
 #: Limits for the JSON of a container's details: with all labels, and with the chosen ones.
 MAX_DETAILS_BYTES: Final = 128 << 10
@@ -46,7 +46,9 @@ class ContainerDetails:
     withheld: tuple[str, ...] | None = field(default=None, repr=False)
     """In a listing, the names of the labels that were left out. None if the router does not tell."""
     used_labels: tuple[str, ...] | None = field(default=None, repr=False)
-    """For a reader of the socket, the labels that its Traefik settings name. It stays on its host."""
+    """For a Traefik that mounts a socket, the labels that its settings name. It stays on its host."""
+    sockets: tuple[str, ...] = ()
+    """The networks whose sockets that Traefik mounts; empty for all. It stays on its host."""
 
 
 class TraefikDefinition(TypedDict):
@@ -62,6 +64,13 @@ class LabelConflict(TypedDict):
     containers: list[str]
     definitions: list[TraefikDefinition]
     """The definitions that differ. Their names are part of the labels, so only root gets them."""
+
+
+class RefusedPrefixes(TypedDict):
+    """Chosen prefixes under which a host with `--only-networks` withholds labels."""
+
+    host: str
+    prefixes: list[str]
 
 
 class DiscoveryStatus(TypedDict):
@@ -82,6 +91,7 @@ class DiscoveryStatus(TypedDict):
     withheldLabels: list[str]
     usedLabels: list[str]
     olderHosts: list[str]
+    refusedPrefixes: list[RefusedPrefixes]
 
 
 def format_details(details: ContainerDetails) -> dict[str, Any]:
@@ -94,6 +104,7 @@ def format_details(details: ContainerDetails) -> dict[str, Any]:
         **({"Hook": True} if details.is_hook else {}),
         **({} if details.withheld is None else {"Withheld": list(details.withheld)}),
         **({} if details.used_labels is None else {"UsedLabels": list(details.used_labels)}),
+        **({"Sockets": list(details.sockets)} if details.sockets else {}),
     }
 
 
@@ -110,6 +121,7 @@ def parse_details(data: object) -> ContainerDetails:
             is_hook=row.get("Hook", False).boolean(),
             withheld=row["Withheld"].texts() if "Withheld" in row.fields() else None,
             used_labels=row["UsedLabels"].texts() if "UsedLabels" in row.fields() else None,
+            sockets=row.get("Sockets", []).texts(),
         )
         if all(map(is_port, details.ports)):
             return details
@@ -121,10 +133,15 @@ def is_port(text: str) -> bool:
     return bool(_PORT.fullmatch(text)) and 0 < int(text.partition("/")[0]) < 1 << 16
 
 
+def has_prefix(name: str, prefixes: Iterable[str]) -> bool:
+    """Prefixes ignore case, as Traefik does for label names."""
+    return name.lower().startswith(tuple(map(str.lower, prefixes)))
+
+
 def parse_prefixes(prefixes: Sequence[object]) -> tuple[str, ...]:
     """Validate label prefixes, and drop duplicates. Raises UsageError."""
-    if len(prefixes) > _MAX_PREFIXES:
-        raise UsageError(f"more than {_MAX_PREFIXES} label prefixes", hint="Use shorter prefixes.")
+    if len(prefixes) > MAX_PREFIXES:
+        raise UsageError(f"more than {MAX_PREFIXES} label prefixes", hint="Use shorter prefixes.")
     return tuple(dict.fromkeys(map(_parse_prefix, prefixes)))
 
 

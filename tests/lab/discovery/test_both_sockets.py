@@ -33,6 +33,7 @@ _ARGUMENTS: Final = (
     "--api.insecure",
     "--entrypoints.other.address=:81",
     "--entrypoints.game.address=:7000/udp",
+    "--entrypoints.voice.address=:7001/udp",
     "--providers.docker.network=shop",
     '--providers.docker.defaultrule=Host(`{{or (index .Labels "subdomain") .ContainerName}}.test`)',
     "--providers.docker.constraints="
@@ -74,6 +75,7 @@ def test_traefik_gets_the_same_routes_from_both_sockets(joined_pair: tuple[LabHo
         check_pause(server, home, routers)
         check_withheld_label(server, home, routers)
         check_doctor_agrees_with_traefik(server, home, routers)
+        check_separate_sites(server, home)
         check_configuration_file(server, home)
     server.run("docker rm -f traefik && docker rmi busybox:1.37")
     home.run("docker rm -f traefik $(docker ps -aqf label=traefik.enable)", timeout=180)
@@ -144,7 +146,10 @@ def check_withheld_label(server: LabHost, home: LabHost, routers: set[str]) -> N
 
 
 def check_configuration_file(server: LabHost, home: LabHost) -> None:
-    """Traefik logs each configuration that it gets, so this also sees a route that exists for a moment."""
+    """Traefik logs each configuration that it gets, so this also sees a route that exists for a moment.
+
+    This Traefik is on the host's network, so it has no interface by which the router could notice it.
+    """
 
     def wait_for_log(text: str) -> str:
         def read() -> str:
@@ -162,7 +167,7 @@ def check_configuration_file(server: LabHost, home: LabHost) -> None:
     until(lambda: expected <= set(list_containers(server, "shop")), 60, "the containers are listed")
     server.run("docker rm -f traefik && mkdir -p /tmp/traefik && ln -sf real.yml /tmp/traefik/traefik.yml")
     server.outside("/tmp/traefik/real.yml").write_text(_FILE)
-    start_traefik(server, "traefik", directory("shop"), "--net shop -v /tmp/traefik:/etc/traefik:ro")
+    start_traefik(server, "traefik", directory("shop"), "--net host -v /tmp/traefik:/etc/traefik:ro")
     log = wait_for_log("public-file")
     assert "private-file" not in log
     assert "needs-entrypoints-label" in log
@@ -183,12 +188,50 @@ def check_doctor_agrees_with_traefik(server: LabHost, home: LabHost, routers: se
     named = {(f"{kind}s", name) for kind, name in re.findall(r"(router|middleware|service) (\w+)", messages)}
     assert named == dropped
     assert {name for _, name in dropped} == {"rule", "users", "header", "sticky"}
+    assert list_codes(server) == {"discovery.conflict"}
+    home.run("docker compose -p rivals -f /tmp/rivals.json down")
 
-    # Two installations of a project have the same default service.
-    staging = services.make_service("http.routers.staging.rule=Host(`staging`)", expose=[80])
-    live = services.make_service("http.routers.live.rule=Host(`live`)", expose=[80])
-    deploy(home, "b-c", {"a": staging})
-    deploy(home, "c", {"a-b": live})
-    routes = wait_for_equal_routes(server, home, list_routers(routes) | {"staging", "live"})
-    assert len(routes["services"]["a-b-c@docker"]["loadBalancer"]["servers"]) == 2
-    assert list_codes(server) == {"discovery.conflict", "discovery.merged"}
+
+def check_separate_sites(server: LabHost, home: LabHost) -> None:
+    """Both hosts have a project of one name. Only the route that they have in common is balanced."""
+    compose_plugin.install(server)
+    addresses = {}
+    for host, entry_point in ((server, "public"), (home, "other")):
+        site = services.make_service(
+            f"http.routers.notes.rule=Host(`{host.name}`)",
+            "http.routers.notes.middlewares=notes-login",
+            f"http.middlewares.notes-login.basicauth.users={host.name}:secret",
+            "http.routers.common.rule=Host(`common`)",
+            "tcp.routers.notes.rule=HostSNI(`*`)",
+            f"tcp.routers.notes.entrypoints={entry_point}",
+            f"udp.routers.notes.entrypoints={'game' if host is home else 'voice'}",
+            expose=[80],
+        )
+        deploy(host, "notes", {"web": site})
+        template = "{{.NetworkSettings.Networks.shop.IPAddress}}"
+        addresses[host.name] = host.run(f"docker inspect -f '{template}' notes-web-1")
+
+    def read_backends() -> bool:
+        routes = read_routes(server)
+
+        def find(routers: str, kind: str, option: str, value: object) -> tuple[dict[str, Any], set[str]]:
+            rows = (row for name, row in routes[routers].items() if name != "game@docker")
+            router = next((row for row in rows if row.get(option) == value), None)
+            assert router, f"no router has {value}"
+            assert router["status"] == "enabled", router
+            servers = routes[kind][f"{router['service']}@docker"]["loadBalancer"]["servers"]
+            return router, set(re.findall(r"([\d.]+):80", str(servers)))
+
+        for host, entry_point, udp in ((server, "public", "voice"), (home, "other", "game")):
+            own = {addresses[host.name]}
+            router, backends = find("routers", "services", "rule", f"Host(`{host.name}`)")
+            assert backends == own
+            (login,) = router["middlewares"]
+            assert routes["middlewares"][login]["basicAuth"]["users"] == [f"{host.name}:secret"]
+            assert find("tcpRouters", "tcpServices", "entryPoints", [entry_point])[1] == own
+            assert find("udpRouters", "udpServices", "entryPoints", [udp])[1] == own
+        return find("routers", "services", "rule", "Host(`common`)")[1] == set(addresses.values())
+
+    until(read_backends, 60, "each site has its own containers and password")
+    assert not list_codes(server)
+    server.run("docker compose -p notes -f /tmp/notes.json down")

@@ -68,4 +68,4 @@ def test_traefik_is_recognized_in_any_image(settings):
 def test_another_reader_of_the_socket_names_no_labels():
     """Otherwise its templates, or a file that it writes, would withdraw the routes of other containers."""
     env = ["TEMPLATE={{ .Labels.description }}", "HOMEPAGE_VAR_TRAEFIK_URL=http://traefik:8080"]
-    assert read({"/traefik.yml": _ZONE}, Image="homepage", Env=env, Labels={"traefik.enable": "true"}) == ()
+    assert read({"/traefik.yml": _ZONE}, Image="homepage", Env=env, Labels={"traefik.enable": "true"}) is None

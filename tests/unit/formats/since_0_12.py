@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from tests.unit.formats.format import NOW, ONE, TWO, json_message, router_texts
+from weave_cli.router.discovery.consent import Consent
 from weave_cli.router.placements.channel import Entry, Greeting, Update, decode_update
 from weave_cli.router.placements.subsystem import load_placements, save_placements
+from weave_cli.router.store.database import Store
 from weave_cli.router_api.placements import CutOff, HostPlacements, PlacedService, Placement, Source, Takeover
 
 _SHARED = Placement(
@@ -33,7 +35,18 @@ _OWN = _SHARED._replace(
 _CUT_OFFS = (CutOff(id="c3", project="blog", service="wiki", host="7a:00:00:00:00:02", networks=("lan",)),)
 _ENTRIES = {ONE: Entry(version=int(NOW), host=HostPlacements(placements=(_SHARED,), cut_offs=_CUT_OFFS))}
 
+
+def _load_prefixes(store: Store) -> tuple[str, ...]:
+    consent = Consent(store, None)
+    consent.load(is_limited=True)
+    return consent.prefixes
+
+
 SINCE_0_12 = {
+    # shared-prefixes.json has the same document.
+    "stored label prefixes": router_texts(
+        ("traefik.", "homepage."), lambda store, value: Consent(store, None).replace(value), _load_prefixes
+    ),
     "stored placements": router_texts(
         (HostPlacements(placements=(_OWN,), cut_offs=_CUT_OFFS), _ENTRIES),
         lambda store, value: save_placements(store, *value),

@@ -106,7 +106,7 @@ class RecordPublisher:
 
     async def _read_used_labels(self, container: RunningContainer) -> tuple[str, ...] | None:
         pid, labels = self._used_labels.get(container.id, (0, None))
-        if container.reads_discovery and pid != container.pid:
+        if container.discovery_mounts and container.pid and pid != container.pid:
             try:
                 async with asyncio.timeout(_SETTINGS_TIMEOUT_S):
                     labels = await self._docker.call(read_used_labels, container.id)

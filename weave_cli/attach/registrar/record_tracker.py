@@ -6,7 +6,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from weave_cli.attach.records import read_network_owner
+from weave_cli.attach.records import has_record_without_network
 from weave_cli.attach.registrar.record_publisher import RecordPublisher
 from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.attach.registrar.work_queue import WorkQueue
@@ -17,7 +17,7 @@ from weave_cli.engine.container_values import RunningContainer
 from weave_cli.engine.events import Event
 from weave_cli.router_api.aio import AsyncRouterClient
 
-#: Events do not show a container's network mode, so each one that runs for this long is inspected.
+#: Events do not show a container's network mode and mounts, so each one that runs for this long is inspected.
 _SIDECAR_DELAY_S: Final = 0.5
 
 
@@ -31,7 +31,7 @@ class RecordTracker:
         self._queue = queue
         self.publisher = RecordPublisher(docker, router, self._refresh_later)
         self.signal_reports = Tasks("cannot report a stop signal")
-        #: Running containers that may be sidecars.
+        #: Running containers that may be sidecars, or read discovery's socket.
         self._unclassified: set[str] = set()
 
     def on_event(self, event: Event) -> None:
@@ -53,13 +53,13 @@ class RecordTracker:
         if container_id in self._unclassified:
             self._unclassified.remove(container_id)
             if self._monitor.domain is not None and not self.publisher.is_published(container_id):
-                self._queue.put_inspected(container_id, self._put_sidecar)
+                self._queue.put_inspected(container_id, self._put_without_network)
 
-    async def _put_sidecar(self, inspection: Inspection) -> None:
+    async def _put_without_network(self, inspection: Inspection) -> None:
         with suppress(QueryError):  # it is damaged
             if (container := inspection.result()) is not None:
                 self.publisher.remember(container)
-                if read_network_owner(container):
+                if has_record_without_network(container):
                     await self.put(container)
 
     def refresh(self, container_id: str) -> None:

@@ -22,7 +22,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from weave_cli.attach.records import read_network_owner
+from weave_cli.attach.records import has_record_without_network
 from weave_cli.attach.registrar.dns_names import DnsName, read_registered
 from weave_cli.attach.registrar.last_known import add_names
 from weave_cli.attach.registrar.record_tracker import RecordTracker
@@ -267,9 +267,9 @@ class Registrar(ABC):
     ) -> dict[str, Set[DnsName]]:
         """Put the records of the containers in Docker's list, and return the names that they should have."""
         selected = await self._select(running)
-        # Sidecars first: a restarted router takes its list as complete once all interfaces have records.
-        sidecars = sorted(key for key, listed in running.items() if read_network_owner(listed))
-        ids = dict.fromkeys((*sidecars, *sorted({*selected, *published}.intersection(running))))
+        # These first: a restarted router takes its list as complete once all interfaces have records.
+        first = sorted(key for key, listed in running.items() if has_record_without_network(listed))
+        ids = dict.fromkeys((*first, *sorted({*selected, *published}.intersection(running))))
         inspections = await self._docker.inspect_many(ids)
         wanted: dict[str, Set[DnsName]] = {}
         for key in ids:

@@ -51,6 +51,31 @@ def disable(*, network: str) -> None:
     discovery_actions.disable(network=network)
 
 
+@discovery.subcommand("share")
+@click.argument("prefixes", metavar="PREFIX...", nargs=-1, required=True)
+def share(*, prefixes: tuple[str, ...]) -> None:
+    """Let other hosts read more labels of this host.
+
+    Only for a host with --only-networks. By default, other hosts can choose only the prefixes traefik.,
+    caddy and prometheus there.
+    """
+    from weave_cli.cli.commands import discovery_actions
+
+    discovery_actions.share(prefixes)
+
+
+@discovery.subcommand("unshare")
+@click.argument("prefixes", metavar="PREFIX...", nargs=-1, required=True)
+def unshare(*, prefixes: tuple[str, ...]) -> None:
+    """Stop sharing labels with other hosts.
+
+    Only for a host with --only-networks. 'weave discovery ls' lists the prefixes that it shares.
+    """
+    from weave_cli.cli.commands import discovery_actions
+
+    discovery_actions.unshare(prefixes)
+
+
 @discovery.subcommand("ls")
 def list_networks() -> None:
     """List the networks that this host serves."""

@@ -23,8 +23,14 @@ from weave_cli.deploy.router_call import call_router
 from weave_cli.deploy.status import read_report
 from weave_cli.engine.connection.client import open_docker, read_info
 from weave_cli.net.only_networks import Use, describe_refusal, format_option
-from weave_cli.router_api.container_calls import disable_discovery, enable_discovery, list_discovery
-from weave_cli.router_api.discovery import DEFAULT_PREFIXES, DiscoveryStatus, parse_prefixes
+from weave_cli.router_api.container_calls import (
+    disable_discovery,
+    enable_discovery,
+    list_discovery,
+    list_shared_prefixes,
+    put_shared_prefixes,
+)
+from weave_cli.router_api.discovery import DEFAULT_PREFIXES, DiscoveryStatus, has_prefix, parse_prefixes
 from weave_cli.router_api.report.host_states import list_hosts
 from weave_cli.router_api.report.services import UNREACHABLE, list_services
 
@@ -49,6 +55,7 @@ def enable(*, network: str, label_prefix: tuple[str, ...], real_names: bool | No
                 hint=f"Use one of {', '.join(sorted(ids))}, or create it with 'weave network create'.",
             )
         has_selinux = "name=selinux" in (read_info(docker).get("SecurityOptions") or ())
+        shared = _read_shared_prefixes()
         progress.progress("waiting for the other hosts")
         with uninterruptible(FINISHED):
             call = enable_discovery(network, ids[network], prefixes, has_real_names=real_names)
@@ -61,8 +68,9 @@ def enable(*, network: str, label_prefix: tuple[str, ...], real_names: bool | No
         f"  Mount:      -v {status['directory']}:{_MOUNT_POINT}:ro\n"
         f"  Traefik:    --providers.docker.endpoint={socket}\n"
         f'  Prometheus: docker_sd_configs: [{{host: "{socket}"}}]\n'
-        f"  Labels:     {_format_prefixes(status)}\n"
+        f"  Labels:     {_format_prefixes(status['labelPrefixes'])}\n"
         f"  Names:      {'as in Docker' if real_names else 'NAME.HOST'}\n",
+        shared,
     )
     _report_dropped_prefixes(status, current)
     if has_selinux:
@@ -85,10 +93,9 @@ def _check_listed(network: str, *, is_known: bool) -> None:
 
 def _report_dropped_prefixes(status: DiscoveryStatus, before: DiscoveryStatus | None) -> None:
     prefixes = status["labelPrefixes"]
-    kept = tuple(prefix.lower() for prefix in prefixes)
     former = before["labelPrefixes"] if before else DEFAULT_PREFIXES
-    if dropped := [prefix for prefix in former if not prefix.lower().startswith(kept)]:
-        labels = " ".join(f"{prefix}*" for prefix in dropped)
+    if dropped := [prefix for prefix in former if not has_prefix(prefix, prefixes)]:
+        labels = _format_prefixes(dropped)
         options = " ".join(f"--label-prefix {prefix}" for prefix in (*dropped, *prefixes))
         summary = "WARNING: these labels are no longer shared" if before else "These labels are not shared"
         get_output().notice(
@@ -107,13 +114,61 @@ def disable(*, network: str) -> None:
         )
 
 
+def share(prefixes: Sequence[str]) -> None:
+    added = parse_prefixes(prefixes)
+    current = _require_shared_prefixes()
+    _put_shared_prefixes([*current, *(prefix for prefix in added if not has_prefix(prefix, current))])
+
+
+def unshare(prefixes: Sequence[str]) -> None:
+    removed = parse_prefixes(prefixes)
+    kept = [prefix for prefix in _require_shared_prefixes() if not has_prefix(prefix, removed)]
+    if covered := [prefix for prefix in removed if has_prefix(prefix, kept)]:
+        raise UsageError(
+            f"{_format_prefixes(covered)} would still be shared under a shorter prefix",
+            hint=f"Unshare one of these instead: {' '.join(kept)}",
+        )
+    _put_shared_prefixes(kept)
+
+
+def _read_shared_prefixes() -> list[str] | None:
+    return call_router(lambda api: api.send(list_shared_prefixes()), read_settings())
+
+
+def _require_shared_prefixes() -> list[str]:
+    _read_networks(read_settings())  # explains a router without discovery
+    if (prefixes := _read_shared_prefixes()) is None:
+        raise UsageError(
+            "this host shares the labels that other hosts choose",
+            hint="Only a host with --only-networks limits them. If it has that option, run 'weave relaunch'.",
+        )
+    return prefixes
+
+
+def _put_shared_prefixes(prefixes: Sequence[str]) -> None:
+    call_router(lambda api: api.send(put_shared_prefixes(prefixes)), read_settings())
+    get_output().notice(_describe_shared(prefixes))
+
+
+def _describe_shared(prefixes: Sequence[str]) -> str:
+    return f"Label prefixes that other hosts may choose: {_format_prefixes(prefixes) or 'none'}"
+
+
 def show() -> None:
     networks = list(_read_networks(read_settings()).values())
     rows = [
-        (status["network"], str(status["containers"]), status["directory"], _format_prefixes(status))
+        (
+            status["network"],
+            str(status["containers"]),
+            status["directory"],
+            _format_prefixes(status["labelPrefixes"]),
+        )
         for status in networks
     ]
-    _emit(networks, format_list(("NETWORK", "CONTAINERS", "DIRECTORY", "LABELS"), rows))
+    shared = _read_shared_prefixes()
+    _emit(networks, format_list(("NETWORK", "CONTAINERS", "DIRECTORY", "LABELS"), rows), shared)
+    if shared is not None:
+        get_output().notice(_describe_shared(shared))
     for status in networks:
         warn_if_network_changed(status["network"])
     if networks:
@@ -142,13 +197,13 @@ def warn_if_network_changed(network: str) -> None:
                 get_output().notice(Message(f"WARNING: {problem.message}: {problem.why}.\nFix:", problem.fix))
 
 
-def _format_prefixes(status: DiscoveryStatus) -> str:
-    return " ".join(f"{prefix}*" for prefix in status["labelPrefixes"])
+def _format_prefixes(prefixes: Sequence[str]) -> str:
+    return " ".join(f"{prefix}*" for prefix in prefixes)
 
 
-def _emit(networks: list[DiscoveryStatus], text: str) -> None:
+def _emit(networks: list[DiscoveryStatus], text: str, shared: list[str] | None) -> None:
     output = get_output()
-    output.emit("Discovery", {"networks": networks}, text=text)
+    output.emit("Discovery", {"networks": networks, "sharedPrefixes": shared}, text=text)
     for status in networks:
         for problem in list_problems(status):
             output.notice(f"WARNING: {problem.message}: {problem.why}. See 'weave doctor'.")

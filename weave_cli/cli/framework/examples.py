@@ -76,6 +76,7 @@ EXAMPLES: Final[Mapping[str, tuple[tuple[str, str], ...]]] = {
         ("weave discovery enable --real-names shop", "on the host that runs Traefik or Prometheus"),
         ("weave discovery enable --label-prefix traefik. shop", "share only Traefik's labels"),
         ("weave discovery ls", "also names the hosts whose labels are missing"),
+        ("weave discovery share homepage.", "with --only-networks: let other hosts read these labels too"),
         ("weave discovery disable shop", "remove the socket"),
     ),
     "env": (("eval $(weave env)", "use the proxy for all docker commands in this shell"),),

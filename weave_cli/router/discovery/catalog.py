@@ -5,8 +5,8 @@ from __future__ import annotations
 import hashlib
 import json
 import re
-from collections.abc import Hashable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Hashable, Iterator, Mapping, Sequence, Set
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
 from typing import Any, Final
@@ -15,6 +15,7 @@ from weave_cli.base.names import GLOBAL_DRIVER
 from weave_cli.net.addresses import format_address, is_address6
 from weave_cli.router.discovery.messages import ListedContainer, Listing
 from weave_cli.router.discovery.shared_labels import select_chosen
+from weave_cli.router.discovery.sites import separate_sites
 from weave_cli.router.discovery.traefik_labels import Definitions, has_traefik_labels, list_services
 from weave_cli.router_api.container_records import ContainerRecord, Health
 from weave_cli.router_api.discovery import HOST_LABEL, ONEOFF_LABEL, ContainerDetails
@@ -56,19 +57,24 @@ class Container:
 
 
 def merge_listings(
-    listings: _Listings, held: _Listings = (), *, has_real_names: bool
+    listings: _Listings, held: _Listings = (), *, has_real_names: bool, used_labels: Set[str] = frozenset()
 ) -> dict[str, Container]:
-    """Return all containers by ID. `held` are the last listings of hosts that do not respond."""
+    """Return all containers by ID.
+
+    held: the last listings of hosts that do not respond. used_labels: those that Traefik's settings name.
+    """
+    # Sites are separated first, so that one site's container is no substitute for that of another.
+    separated = _separate([*_resolve_stopping(listings, held)], used_labels, has_real_names=has_real_names)
     containers: dict[str, Container] = {}
     names: set[str] = set()
-    for host, selected in _select_containers(listings, held):
+    for host, selected in _select_containers(separated[: len(listings)], separated[len(listings) :]):
         for record, details in sorted(selected, key=lambda entry: entry.record.id):
             container_id = record.id
             if container_id in containers or not re.fullmatch("[0-9a-f]{64}", container_id):
                 # A cloned host has the same IDs.
                 places = [(endpoint.network_id, endpoint.addresses) for endpoint in record.endpoints]
                 container_id = _make_id(json.dumps([host, record.id, places]))
-            name = _clean_name(record.name) if has_real_names else qualify_name(record.name, host)
+            name = _make_name(record, host, has_real_names=has_real_names)
             if name in names and not has_real_names:  # nicknames need not be unique
                 name += f".{container_id[:12]}"
             names.add(name)
@@ -78,10 +84,48 @@ def merge_listings(
     return containers
 
 
+def _make_name(record: ContainerRecord, host: str, *, has_real_names: bool) -> str:
+    return _clean_name(record.name) if has_real_names else qualify_name(record.name, host)
+
+
+def _resolve_stopping(listings: _Listings, held: _Listings) -> Iterator[tuple[str, Listing]]:
+    """Yield all listings, with only those stopping containers whose service has no other container."""
+    serving = _list_serving(listings) if any(listing.stopping for _, listing in listings) else []
+    served = {service for container in serving for service in _list_services(container)}
+    for host, listing in listings:
+        last = tuple(entry for entry in listing.stopping if not _list_services(entry) <= served)
+        yield host, replace(listing, stopping=last)
+    yield from ((host, replace(listing, stopping=())) for host, listing in held)
+
+
+def _separate(listings: _Listings, used_labels: Set[str], *, has_real_names: bool) -> _Listings:
+    separated = iter(
+        separate_sites(
+            (index, _make_name(record, host, has_real_names=has_real_names), details.labels)
+            for index, (host, listing) in enumerate(listings)
+            for record, details in (*listing.containers, *listing.stopping)
+        )
+    )
+
+    def relabel(entry: ListedContainer) -> ListedContainer:
+        old, new = entry.details.labels, next(separated)
+        # A constraint that excludes the container must still find its label.
+        if new is old or any(new.get(label) != old[label] for label in used_labels if label in old):
+            return entry
+        return entry._replace(details=replace(entry.details, labels=new))
+
+    result = []
+    for host, listing in listings:
+        containers = tuple(map(relabel, listing.containers))
+        stopping = tuple(map(relabel, listing.stopping))
+        result.append((host, replace(listing, containers=containers, stopping=stopping)))
+    return result
+
+
 def _select_containers(listings: _Listings, held: _Listings) -> Iterator[tuple[str, list[ListedContainer]]]:
-    """As in DNS, a stopping, paused or silent container stays unless another one can take its requests."""
+    """As in DNS, a paused or silent container stays unless another one can take its requests."""
     everything = (entry for _, listing in listings for entry in listing.containers)
-    has_absent = held or any(listing.stopping for _, listing in listings) or any(map(_is_paused, everything))
+    has_absent = held or any(map(_is_paused, everything))
     serving = _list_serving(listings) if has_absent else []
     served = {service for container in serving for service in _list_services(container)}
     definitions = Definitions((record.name, details.labels) for record, details in serving)
@@ -93,8 +137,7 @@ def _select_containers(listings: _Listings, held: _Listings) -> Iterator[tuple[s
         return entry
 
     for host, listing in listings:
-        last = [entry for entry in listing.stopping if not _list_services(entry) <= served]
-        yield host, [*map(keep_route, listing.containers), *last]
+        yield host, [*map(keep_route, listing.containers), *listing.stopping]
     if held:
         # Short labels define no routes, and may differ between replicas. All listings have the same topic.
         chosen = partial(select_chosen, prefixes=held[0][1].topic.prefixes)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import logging
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 from weave_cli.base.names import HOST_LINK_PREFIX, MESH_NETWORK, PeerName, format_peer_name, host_link
@@ -35,9 +35,14 @@ _MAX_OMITTED: Final = 100
 _NOT_READY: Final = (Health.STARTING, Health.UNHEALTHY)
 
 
+#: A topic, and the prefixes to which its subscriber is limited.
+_View = tuple[Topic, tuple[str, ...] | None]
+
+
 @dataclass(slots=True)
 class _Subscriber:
     topic: Topic
+    is_local: bool
     have: str
     expires_at: float
     is_answered: bool = False
@@ -60,7 +65,9 @@ class Publisher:
         #: Their records keep the health from before the stop signal.
         self._stopping: set[str] = set()
         self._is_closing = False
-        self._listings: dict[Topic, Listing] = {}
+        #: The prefixes to which other hosts are limited; None if they may choose any.
+        self.allowed: tuple[str, ...] | None = None
+        self._listings: dict[_View, Listing] = {}
         #: By peer and network ID.
         self._subscribers: dict[tuple[PeerName, str], _Subscriber] = {}
 
@@ -80,18 +87,13 @@ class Publisher:
             prefixes.setdefault(subscriber.topic.network_id, set()).update(subscriber.topic.prefixes)
         return {network_id: sorted(group) for network_id, group in prefixes.items()}
 
+    def list_remote_prefixes(self) -> list[str]:
+        """The label prefixes that other hosts ask for."""
+        topics = (subscriber.topic for subscriber in self._subscribers.values() if not subscriber.is_local)
+        return [prefix for topic in topics for prefix in topic.prefixes]
+
     def list_sidecars(self) -> list[ContainerRecord]:
         return [record for record, details in self._containers.values() if details and details.network_of]
-
-    def list_used_labels(self, network_id: str) -> set[str]:
-        """The labels that the Traefiks on this host and network use. A sidecar may be on any network."""
-        return {
-            label
-            for record, details in self._containers.values()
-            if details and details.used_labels
-            if details.network_of or any(endpoint.network_id == network_id for endpoint in record.endpoints)
-            for label in details.used_labels
-        }
 
     def list_unrecorded(self, interfaces: Iterable[str]) -> set[str]:
         """Those of the interfaces that belong to a container without a record."""
@@ -112,8 +114,6 @@ class Publisher:
             record = record._replace(health=before.health if before else Health.NONE)
         elif record.health is Health.PAUSED and before and before.health in _NOT_READY:
             record = record._replace(health=before.health)  # subscribers assume that a paused one was serving
-        if details and known and details.used_labels is None:  # `weave attach` does not read them
-            details = replace(details, used_labels=known.used_labels)
         self._containers[record.id] = record, details or known
         self._listings.clear()
         for endpoint in record.endpoints:
@@ -127,7 +127,7 @@ class Publisher:
         if self._containers.pop(container_id, None):
             self._listings.clear()
 
-    def subscribe(self, peer: PeerName, request: Subscribe, now: float) -> None:
+    def subscribe(self, peer: PeerName, request: Subscribe, now: float, *, is_local: bool) -> None:
         key = peer, request.topic.network_id
         known = self._subscribers.get(key)
         if known is None and sum(other == peer for other, _ in self._subscribers) >= MAX_NETWORKS:
@@ -138,23 +138,26 @@ class Publisher:
                 format_peer_name(peer),
                 *request.topic,
             )
-        self._subscribers[key] = _Subscriber(request.topic, request.have, now + _SUBSCRIPTION_S)
+        self._subscribers[key] = _Subscriber(request.topic, is_local, request.have, now + _SUBSCRIPTION_S)
 
     def take_messages(self, now: float) -> Iterator[tuple[PeerName, Message]]:
         """Yield the responses to requests, and the listings that have changed."""
         self._remove_exited()
         self._subscribers = {key: entry for key, entry in self._subscribers.items() if now < entry.expires_at}
         self._listings = {
-            topic: self._listings.get(topic) or self._make_listing(topic)
-            for topic in {subscriber.topic for subscriber in self._subscribers.values()}
+            (topic, allowed): self._listings.get((topic, allowed)) or self._make_listing(topic, allowed)
+            for topic, allowed in set(map(self._find_view, self._subscribers.values()))
             if self._is_complete(topic, now)
         }
         for (peer, _), subscriber in self._subscribers.items():
-            listing = self._listings.get(subscriber.topic)
+            listing = self._listings.get(self._find_view(subscriber))
             if listing and (listing.digest != subscriber.have or not subscriber.is_answered):
                 yield peer, Unchanged(listing.topic) if listing.digest == subscriber.have else listing
                 subscriber.have = listing.digest
                 subscriber.is_answered = True
+
+    def _find_view(self, subscriber: _Subscriber) -> _View:
+        return subscriber.topic, None if subscriber.is_local else self.allowed
 
     def _remove_exited(self) -> None:
         """Ask the kernel about stopping containers: a Docker that is shutting down may not report an exit."""
@@ -172,7 +175,7 @@ class Publisher:
         # `weave attach` and the proxy connect only to the automatic network.
         return not (self._unrecorded if topic.network_id == f"name:{MESH_NETWORK}" else needs_plugin)
 
-    def _make_listing(self, topic: Topic) -> Listing:
+    def _make_listing(self, topic: Topic, allowed: tuple[str, ...] | None) -> Listing:
         """List each container with all of its shared labels or not at all: one may require a password."""
         containers: list[ListedContainer] = []
         stopping: list[ListedContainer] = []
@@ -190,8 +193,8 @@ class Publisher:
                 continue
             if details is not None:
                 listed = record._replace(endpoints=endpoints)
-                chosen = ListedContainer(listed, select_chosen(details, topic.prefixes))
-                container = ListedContainer(listed, select_shared(details, topic.prefixes))
+                chosen = ListedContainer(listed, select_chosen(details, topic.prefixes, allowed))
+                container = ListedContainer(listed, select_shared(details, topic.prefixes, allowed))
                 if _measure(chosen) <= MAX_SHARED_BYTES and (size := _measure(container)) <= space:
                     (stopping if is_stopping else containers).append(container)
                     space -= size

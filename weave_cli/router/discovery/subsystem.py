@@ -9,8 +9,9 @@ from __future__ import annotations
 import asyncio
 import logging
 import socket
-from collections.abc import Awaitable, Callable, Mapping, Set
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Set
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Final, Protocol
 
 from weave_cli.base.clock import read_steady
@@ -24,9 +25,12 @@ from weave_cli.host.system.discovery_directory import find_settings_directory
 from weave_cli.host.system.socket_handover import is_handover_served
 from weave_cli.router.context import RouterContext, Subsystem
 from weave_cli.router.discovery.catalog import Container, merge_listings, qualify_name
+from weave_cli.router.discovery.consent import Consent
 from weave_cli.router.discovery.messages import CHANNEL, Listing, Message, Subscribe, Topic, decode_message
 from weave_cli.router.discovery.publisher import MAX_NETWORKS, Publisher
+from weave_cli.router.discovery.readers import Readers
 from weave_cli.router.discovery.safeguards import restrict
+from weave_cli.router.discovery.shared_labels import list_refusals
 from weave_cli.router.discovery.storage import Storage
 from weave_cli.router.discovery.subscription import Subscription
 from weave_cli.router.discovery.traefik_labels import find_conflicts
@@ -79,7 +83,7 @@ class DiscoverySubsystem(Subsystem, Gossiper):
         self,
         context: RouterContext,
         monitor: ReachabilityMonitor,
-        make_server: Callable[[str, Callable[[], Awaitable[None]]], Server],
+        make_server: Callable[[str, Callable[[int], Awaitable[None]]], Server],
     ) -> None:
         self._context = context
         self._monitor = monitor
@@ -87,10 +91,13 @@ class DiscoverySubsystem(Subsystem, Gossiper):
         self.channels = {CHANNEL: self}
         interfaces = [name for _, name in socket.if_nameindex()]
         self._publisher = Publisher(interfaces, is_link_present, read_steady())
+        self._readers = Readers()
         self._has_booted = BRIDGE not in interfaces
         self._networks: dict[str, _Network] = {}
         self._absent_owners: set[PeerName] = set()
         self._storage = Storage(context.store, find_settings_directory())
+        self._consent = Consent(context.store, find_settings_directory())
+        self._consent.load(is_limited=bool(context.limit.names))
         self._wake = asyncio.Event()
         self._lock = asyncio.Lock()
         self._task: asyncio.Task[None] | None = None
@@ -100,9 +107,7 @@ class DiscoverySubsystem(Subsystem, Gossiper):
         for name, (settings, hosts) in self._storage.load().items():
             # After a boot, no client has routes that a partial list would remove.
             subscription = self._subscribe(settings, *(() if self._has_booted else hosts))
-            self._networks[name] = _Network(
-                settings, subscription, self._make_server(name, self._wait_for_records)
-            )
+            self._networks[name] = _Network(settings, subscription, self._create_server(name))
         for network in self._networks.values():
             try:
                 await network.server.start()
@@ -132,15 +137,22 @@ class DiscoverySubsystem(Subsystem, Gossiper):
             while self._publisher.has_stopping and read_steady() < deadline:  # noqa: ASYNC110
                 await asyncio.sleep(_DEBOUNCE_S)
 
-    async def _wait_for_records(self) -> None:
-        """A Traefik that has just started must get no list before its own record has named its labels."""
+    def _create_server(self, name: str) -> Server:
+        return self._make_server(name, partial(self._wait_for_records, name))
+
+    async def _wait_for_records(self, name: str, connected: int) -> None:
+        """A Traefik that has just started must get no list before its own record has named its labels.
+
+        The socket does not tell which container connects, and it may have no interface of weave. So its
+        record also counts as missing while no more Traefiks are known than are already `connected`.
+        """
         deadline = read_steady() + _RECORD_TIMEOUT_S
         pending = self._publisher.list_unrecorded(name for _, name in socket.if_nameindex())
-        while pending and read_steady() < deadline:
+        while (pending or self._readers.count_running(name) <= connected) and read_steady() < deadline:
             await asyncio.sleep(_DEBOUNCE_S)
             pending = self._publisher.list_unrecorded(filter(is_link_present, pending))
-        for network in self._networks.values():
-            self._serve(network)
+        if network := self._networks.get(name):
+            self._serve(name, network)
 
     def set_silent(self, silent: frozenset[PeerName]) -> None:
         self._wake.set()
@@ -149,10 +161,12 @@ class DiscoverySubsystem(Subsystem, Gossiper):
 
     def put_container(self, record: ContainerRecord, details: ContainerDetails | None) -> None:
         self._publisher.put(record, details, read_steady())
+        self._readers.put(record.id, details)
         self._wake.set()
 
     def remove_container(self, container_id: str) -> None:
         self._publisher.remove(container_id)
+        self._readers.remove(container_id, read_steady())
         self._wake.set()
 
     def list_sidecars(self) -> list[ContainerRecord]:
@@ -187,6 +201,19 @@ class DiscoverySubsystem(Subsystem, Gossiper):
                 await self._networks.pop(name).server.stop()
                 self._save()
                 self._commit()
+
+    @property
+    def shared_prefixes(self) -> tuple[str, ...] | None:
+        """The label prefixes that other hosts may choose; None if they may choose any."""
+        return self._consent.prefixes if self._context.limit.names else None
+
+    def share(self, prefixes: Iterable[str]) -> None:
+        """Replace `shared_prefixes`. Raises UsageError and StoreError."""
+        if self.shared_prefixes is None:
+            raise UsageError("only a host with --only-networks limits the labels that it shares")
+        self._consent.replace(prefixes)
+        self._wake.set()
+        self._commit()
 
     def _commit(self) -> None:
         if self._storage.has_file:  # the database only has a copy
@@ -226,14 +253,17 @@ class DiscoverySubsystem(Subsystem, Gossiper):
             "withheldLabels": sorted(
                 {label for entry in containers for label in entry.details.withheld or ()}
             ),
-            "usedLabels": sorted(self._publisher.list_used_labels(subscription.topic.network_id)),
+            "usedLabels": sorted(self._readers.list_used_labels(name, read_steady())),
             "olderHosts": sorted({entry.host for entry in containers if entry.details.withheld is None}),
+            "refusedPrefixes": list_refusals(
+                subscription.topic.prefixes, ((entry.host, entry.details) for entry in containers)
+            ),
         }
 
     async def _add_network(self, name: str, settings: NetworkSettings) -> _Network:
         if len(self._networks) >= MAX_NETWORKS:
             raise UsageError(f"discovery is limited to {MAX_NETWORKS} networks per host")
-        server = self._make_server(name, self._wait_for_records)
+        server = self._create_server(name)
         try:
             await server.start()
             self._save_settings(name, settings)
@@ -255,7 +285,7 @@ class DiscoverySubsystem(Subsystem, Gossiper):
 
     def _receive(self, source: PeerName, message: Message) -> None:
         if isinstance(message, Subscribe):
-            self._publisher.subscribe(source, message, read_steady())
+            self._publisher.subscribe(source, message, read_steady(), is_local=source == self._context.name)
         else:
             for network in self._networks.values():
                 network.subscription.receive(source, message, read_steady())
@@ -269,7 +299,7 @@ class DiscoverySubsystem(Subsystem, Gossiper):
     async def _run(self) -> None:
         while True:
             self._wake.clear()
-            if self._networks or self._publisher.has_subscribers:
+            if self._networks or self._publisher.has_subscribers or self._consent.is_adopting:
                 self._step()
                 self._context.pump.run()
                 if await wait_for_event(self._wake, time_to_tick(_TICK_S)):
@@ -284,12 +314,15 @@ class DiscoverySubsystem(Subsystem, Gossiper):
         for network in self._networks.values():
             for peer, request in network.subscription.take_requests(uids, now):
                 self._send(peer, request)
+        if self._consent.is_adopting and uids.keys() - {self._context.name}:
+            self._consent.adopt(self._publisher.list_remote_prefixes(), now)
+        self._publisher.allowed = self.shared_prefixes
         for peer, message in self._publisher.take_messages(now):
             self._send(peer, message)
         self._forget_removed(uids.keys())
-        for network in self._networks.values():
+        for name, network in self._networks.items():
             network.subscription.settle(silent, now)
-            self._serve(network)
+            self._serve(name, network)
         self._follow_hosts()
         self._save()
 
@@ -311,14 +344,14 @@ class DiscoverySubsystem(Subsystem, Gossiper):
             if subscription.stopped:
                 subscription.stopped &= {*subscription.listings, *self._monitor.list_owners()}
 
-    def _serve(self, network: _Network) -> None:
+    def _serve(self, name: str, network: _Network) -> None:
         subscription = network.subscription
         listings = subscription.listings
         held = subscription.held
         nicknames = {
             peer: self._find_nickname(peer, network) for peer in {*listings, *held, *subscription.stopped}
         }
-        used = self._publisher.list_used_labels(subscription.topic.network_id)
+        used = self._readers.list_used_labels(name, read_steady())
         has_changed = (listings, held, used) != network.served or nicknames != network.nicknames
         if subscription.is_ready and has_changed:
             network.served = dict(listings), dict(held), used
@@ -326,6 +359,7 @@ class DiscoverySubsystem(Subsystem, Gossiper):
                 [(nicknames[peer], listings[peer]) for peer in sorted(listings)],
                 [(nicknames[peer], held[peer]) for peer in sorted(held)],
                 has_real_names=network.settings.has_real_names,
+                used_labels=used,
             )
             network.containers = {key: restrict(container, used) for key, container in merged.items()}
             network.server.update(network.containers)

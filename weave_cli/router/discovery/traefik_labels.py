@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Set
+from collections.abc import Iterable, Iterator, Mapping, Set
 from typing import Final
 
 from weave_cli.base.durations import looks_like_duration, parse_duration
@@ -38,18 +38,32 @@ _MAX_REPORTED: Final = 20
 _MAX_NAME_LENGTH: Final = 80
 
 #: An object's kind and name, such as ("http.routers", "api").
-_Key = tuple[str, str]
+Key = tuple[str, str]
 #: The options of each object.
-_Objects = dict[_Key, dict[str, str]]
+_Objects = dict[Key, dict[str, str]]
 #: A router's kind, and the options that decide which requests it admits.
 _Route = tuple[str, frozenset[tuple[str, str]]]
 
 
+def split_labels(labels: Mapping[str, str]) -> Iterator[tuple[str, Key | None, str]]:
+    """Yield each label with its object, if any, and its option.
+
+    Within one container, Traefik ignores the case of names, and keeps the spelling that sorts first.
+    """
+    keys: dict[Key, Key] = {}
+    for label in sorted(labels):
+        if match := _OPTION.fullmatch(label):
+            kind = match[1].lower()
+            yield label, keys.setdefault((kind, match[2].lower()), (kind, match[2])), match[3]
+        else:
+            yield label, None, ""
+
+
 def _read_objects(labels: Mapping[str, str]) -> _Objects:
     objects: _Objects = defaultdict(dict)
-    for label, value in labels.items():
-        if match := _OPTION.fullmatch(label):
-            objects[match[1].lower(), match[2]][match[3].lower()] = value
+    for label, key, option in split_labels(labels):
+        if key:
+            objects[key][option.lower()] = labels[label]
     return objects
 
 
@@ -57,12 +71,17 @@ def list_services(name: str, labels: Mapping[str, str], protocol: str = "") -> s
     """The services that a container belongs to: those in its labels, else Compose's, else its name."""
     if named := {service for kind, service in _read_objects(labels) if kind.endswith(f"{protocol}.services")}:
         return named
+    return {make_default_name(name, labels)}
+
+
+def make_default_name(name: str, labels: Mapping[str, str]) -> str:
+    """The name of a container's service if its labels define none."""
     if PROJECT_LABEL in labels and SERVICE_LABEL in labels:
         name = f"{labels[SERVICE_LABEL]}-{labels[PROJECT_LABEL]}"
-    return {"-".join(re.findall(r"[^\W_]+", name))}  # Traefik replaces all punctuation
+    return "-".join(re.findall(r"[^\W_]+", name))  # Traefik replaces all punctuation
 
 
-def _is_disabled(labels: Mapping[str, str]) -> bool:
+def is_disabled(labels: Mapping[str, str]) -> bool:
     return _BOOLEANS.get(labels.get("traefik.enable", "").lower()) == "false"
 
 
@@ -110,7 +129,7 @@ def _describe_route(kind: str, options: Mapping[str, str]) -> _Route:
 
 def _read_definitions(name: str, labels: Mapping[str, str]) -> _Objects:
     """A container's middlewares and routers. As in Traefik, routers default to the container's service."""
-    if _is_disabled(labels):
+    if is_disabled(labels):
         return {}
     objects = _read_objects(labels)
     defaults = {
@@ -118,7 +137,7 @@ def _read_definitions(name: str, labels: Mapping[str, str]) -> _Objects:
         for kind in {kind for kind, _ in objects if kind.endswith(".routers")}
     }
     return {
-        (kind, key): defaults.get(kind, {}) | _normalize_options(options)
+        (kind, key): defaults.get(kind, {}) | normalize_options(options)
         for (kind, key), options in objects.items()
         if not kind.endswith(".services")
     }
@@ -126,7 +145,7 @@ def _read_definitions(name: str, labels: Mapping[str, str]) -> _Objects:
 
 def _read_services(labels: Mapping[str, str]) -> _Objects:
     """A container's services, with the options that must be equal in all replicas."""
-    if _is_disabled(labels):
+    if is_disabled(labels):
         return {}
     return {
         (kind, key): _normalize_service(options)
@@ -141,10 +160,10 @@ def _normalize_service(options: Mapping[str, str]) -> dict[str, str]:
     if any(name.startswith("loadbalancer.sticky.cookie") for name in options):
         defaults |= _COOKIE_DEFAULTS
     shared = {name: value for name, value in options.items() if not name.startswith("loadbalancer.server.")}
-    return _normalize_options(defaults | shared)
+    return normalize_options(defaults | shared)
 
 
-def _normalize_options(options: Mapping[str, str]) -> dict[str, str]:
+def normalize_options(options: Mapping[str, str]) -> dict[str, str]:
     """Spell equal options alike. An option such as `tls.certresolver` implies `tls=true`."""
     sections = {name[: dot.start()] for name in options for dot in re.finditer(r"\.", name)}
     return {name: _normalize_value(name, value) for name, value in options.items() if name not in sections}
@@ -160,9 +179,9 @@ def _normalize_value(name: str, value: str) -> str:
 
 def find_conflicts(containers: Iterable[tuple[str, str, Mapping[str, str]]]) -> list[LabelConflict]:
     """Compare containers, each given as its name in messages, its name for Traefik, and its labels."""
-    definitions: dict[_Key, tuple[str, dict[str, str]]] = {}
+    definitions: dict[Key, tuple[str, dict[str, str]]] = {}
     sites: dict[str, tuple[str, dict[str, str]]] = {}
-    differing: dict[tuple[str, str], set[_Key]] = defaultdict(set)
+    differing: dict[tuple[str, str], set[Key]] = defaultdict(set)
     merged = set()
     for title, name, labels in containers:
         rules = {}
@@ -183,7 +202,7 @@ def find_conflicts(containers: Iterable[tuple[str, str, Mapping[str, str]]]) -> 
     return conflicts[:_MAX_REPORTED]
 
 
-def _describe_difference(containers: Iterable[str], keys: Set[_Key]) -> LabelConflict:
+def _describe_difference(containers: Iterable[str], keys: Set[Key]) -> LabelConflict:
     return {
         "kind": "definition",
         "containers": sorted(containers),

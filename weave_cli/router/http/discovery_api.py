@@ -50,10 +50,11 @@ _MAX_DRAIN_S: Final = 3.0
 class DiscoveryApi:
     """The routes, and the containers that they serve."""
 
-    def __init__(self, network: str, before_traefik: Callable[[], Awaitable[None]]) -> None:
-        """A Traefik that connects waits for `before_traefik`."""
+    def __init__(self, network: str, before_traefik: Callable[[int], Awaitable[None]]) -> None:
+        """A Traefik that connects waits for `before_traefik`, which gets the number of connected ones."""
         self._network = network
         self._before_traefik = before_traefik
+        self._traefik_streams = 0
         self._containers: Mapping[str, Container] = {}
         self._ready = asyncio.Event()
         self._listed = asyncio.Event()
@@ -132,7 +133,7 @@ class DiscoveryApi:
 
     async def _version(self, request: web.Request) -> web.Response:
         if _is_traefik(request):  # it asks once, before its first list
-            await self._before_traefik()
+            await self._before_traefik(self._traefik_streams)
         return _respond(
             {
                 "Platform": {"Name": "weave discovery"},
@@ -208,6 +209,7 @@ class DiscoveryApi:
         # refresh. Other clients may track single containers, and get all events.
         is_traefik = _is_traefik(request)
         self._streams.add(queue)
+        self._traefik_streams += is_traefik
         try:
             with suppress(ConnectionError):
                 await response.prepare(request)
@@ -221,6 +223,7 @@ class DiscoveryApi:
                             await wait_for_event(self._listed, _REFRESH_TIMEOUT_S)
         finally:
             self._streams.discard(queue)
+            self._traefik_streams -= is_traefik
         return response
 
 

@@ -26,6 +26,8 @@ class DiscoveryRoutes:
         return [
             web.get("/discovery", self.list_networks, allow_head=False),
             web.get("/discovery-subscriptions", self.list_subscriptions, allow_head=False),
+            web.get("/discovery-prefixes", self.list_prefixes, allow_head=False),
+            web.put("/discovery-prefixes", self.put_prefixes),
             web.put("/discovery/{name}", self.enable),
             web.delete("/discovery/{name}", self.disable),
         ]
@@ -43,6 +45,13 @@ class DiscoveryRoutes:
     async def list_subscriptions(self, _request: web.Request) -> web.Response:
         """List, by network ID, the prefixes of the labels that any host reads from this host's containers."""
         return json_response(self._discovery.list_subscriptions())
+
+    async def list_prefixes(self, _request: web.Request) -> web.Response:
+        return json_response({"prefixes": self._discovery.shared_prefixes})
+
+    async def put_prefixes(self, request: web.Request) -> web.Response:
+        self._discovery.share(parse_prefixes(list_values(await read_form(request), "prefix")))
+        return web.Response(status=204)
 
     async def enable(self, request: web.Request) -> web.Response:
         form = await read_form(request)

@@ -41,7 +41,7 @@ class DiscoveryServer:
     """Serves a DiscoveryApi, and recreates its socket if the file is removed."""
 
     def __init__(
-        self, network: str, before_traefik: Callable[[], Awaitable[None]], root: Path | None = None
+        self, network: str, before_traefik: Callable[[int], Awaitable[None]], root: Path | None = None
     ) -> None:
         self._path = (root or _find_root()) / network / DISCOVERY_SOCKET
         self._handover_key = f"discovery/{network}"

@@ -12,7 +12,7 @@ from weave_cli.base.settings import read_settings
 from weave_cli.cli import root
 from weave_cli.cli.commands import discovery_actions
 from weave_cli.cli.doctor.checks.discovery import check_mounts
-from weave_cli.cli.doctor.checks.withheld_labels import check_withheld_labels
+from weave_cli.cli.doctor.checks.withheld_labels import check_withheld_labels, describe_refusal
 from weave_cli.router_api.container_calls import list_discovery
 from weave_cli.router_api.discovery import DEFAULT_PREFIXES
 from weave_cli.router_api.responses import Response
@@ -92,6 +92,45 @@ def test_status_and_doctor_read_the_list_of_the_last_release(served):
     assert "usedLabels" not in served
     networks = list_discovery().read(Response(200, json.dumps([served])))
     assert networks and not list(check_withheld_labels(FakeEngine().client, networks))
+
+
+@pytest.fixture
+def shared(served, api, monkeypatch):
+    """The prefixes that a host with --only-networks shares."""
+    prefixes = list(DEFAULT_PREFIXES)
+    put = discovery_actions.put_shared_prefixes
+
+    def store(new):
+        prefixes[:] = new
+        api.answers["GET /discovery-prefixes"] = (200, json.dumps({"prefixes": prefixes}))
+        return put(new)
+
+    store(DEFAULT_PREFIXES)
+    api.answers["PUT /discovery-prefixes"] = (204, "")
+    monkeypatch.setattr(discovery_actions, "put_shared_prefixes", store)
+    return prefixes
+
+
+def test_doctors_advice_adds_a_shared_prefix_and_unshare_removes_one(shared, capsys):
+    finding = describe_refusal({"host": "home", "prefixes": ["homepage."]})
+    assert root.run(decided(finding.fix).split()[1:]) == 0
+    assert root.run("discovery unshare Caddy".split()) == 0
+    assert shared == ["traefik.", "prometheus", "homepage."]
+    capsys.readouterr()
+    assert root.run("discovery ls -o json".split()) == 0
+    assert '"sharedPrefixes"' in capsys.readouterr().out
+
+
+def test_unshare_refuses_a_prefix_that_would_stay_shared(shared, capsys):
+    assert root.run("discovery unshare caddy traefik.http".split()) == 1
+    assert "traefik.http* would still be shared" in capsys.readouterr().err
+    assert shared == list(DEFAULT_PREFIXES)
+
+
+def test_host_without_a_limit_does_not_pretend_to_unshare(served, api, capsys):
+    api.answers["GET /discovery-prefixes"] = (200, '{"prefixes": null}')
+    assert root.run("discovery unshare caddy".split()) == 1
+    assert "--only-networks" in capsys.readouterr().err
 
 
 def test_doctor_advises_real_names_as_the_guides_do():

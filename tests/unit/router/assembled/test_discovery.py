@@ -43,7 +43,7 @@ async def test_changes_on_any_host_are_served_at_once(mesh):
 async def test_status_names_omitted_and_conflicting_containers(mesh):
     server, home = await mesh.launch(2)
     await server.run_container("one", {"traefik.http.routers.web.rule": "Host(`a`)"})
-    await home.run_container("two", {"traefik.http.routers.web.rule": "Host(`b`)"})
+    await home.run_container("two", {"traefik.http.routers.web.rule": "Host(`a`)"})
     await home.run_container("unknown", False)
     await server.enable_discovery(prefix="traefik.")
     await settle()
@@ -62,6 +62,7 @@ async def test_status_names_omitted_and_conflicting_containers(mesh):
         "withheldLabels": [],
         "usedLabels": [],
         "olderHosts": [],
+        "refusedPrefixes": [],
         "conflicts": [
             {
                 "kind": "definition",

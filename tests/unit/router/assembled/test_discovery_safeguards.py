@@ -17,16 +17,16 @@ async def read_labels(host):
     }
 
 
-async def put_traefik(host, network="name:weave", **used):
+async def put_traefik(host, *, is_on_network=True, **used):
     endpoint = {
-        "NetworkID": network,
+        "NetworkID": "name:weave",
         "Network": "weave",
         "Isolated": False,
         "Addresses": ["10.32.0.99"],
         "Names": [],
         "Interface": "vethwlproxy",
     }
-    record = {"ContainerID": "c1", "Name": "proxy", "Endpoints": [endpoint]}
+    record = {"ContainerID": "c1", "Name": "proxy", "Endpoints": [endpoint] * is_on_network}
     details = {"Image": "traefik", "Created": 0, "Ports": [], "Labels": {}, **used}
     await host.call("PUT", "/container/c1", record=json.dumps(record), details=json.dumps(details))
     await settle()
@@ -61,9 +61,44 @@ async def test_container_is_disabled_while_traefik_uses_its_withheld_label(mesh)
     assert (await read_labels(server))["private"] == _PRIVATE
 
 
-async def test_traefik_on_another_network_disables_nothing(mesh):
+async def test_traefik_on_another_socket_disables_nothing(mesh):
     server = await serve_sites(mesh)
-    await put_traefik(server, "name:other", UsedLabels=["zone"])
+    await put_traefik(server, UsedLabels=["zone"], Sockets=["other"])
+    assert (await read_labels(server))["private"] == {"Traefik.Enable": "true"}
+
+
+async def test_traefik_on_the_hosts_network_waits_for_its_record(mesh):
+    server = await serve_sites(mesh)
+    first_list = asyncio.create_task(connect_as_traefik(server))
+    await asyncio.sleep(5)
+    await put_traefik(server, is_on_network=False, UsedLabels=["zone"], Sockets=["weave"])
+    labels = await first_list
+    assert (labels["private"], labels["public"]) == ({"traefik.enable": "false"}, {"traefik.enable": "true"})
+    assert "proxy" not in labels
+
+
+async def test_known_traefik_does_not_wait_but_a_second_one_does(mesh):
+    server = await serve_sites(mesh)
+    await put_traefik(server, is_on_network=False, UsedLabels=[])
+    async with asyncio.timeout(5):
+        await connect_as_traefik(server)
+    reader, writer = await asyncio.open_unix_connection(server.find_discovery_socket())
+    with closing(writer):
+        writer.write(b"GET /events HTTP/1.0\r\nUser-Agent: Traefik 3.7\r\n\r\n")
+        await reader.readline()
+        second = asyncio.create_task(connect_as_traefik(server))
+        await asyncio.sleep(5)
+        assert not second.done()
+        assert "public" in await second, "a Traefik outside Docker is only delayed"
+
+
+async def test_constraint_outlasts_a_restart_of_traefik_but_not_its_removal(mesh):
+    server = await serve_sites(mesh)
+    await put_traefik(server, is_on_network=False, UsedLabels=["zone"])
+    await server.call("DELETE", "/container/c1")
+    await asyncio.sleep(5)
+    assert (await read_labels(server))["private"] == {"traefik.enable": "false"}
+    await asyncio.sleep(15)
     assert (await read_labels(server))["private"] == {"Traefik.Enable": "true"}
 
 

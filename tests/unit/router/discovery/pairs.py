@@ -40,7 +40,7 @@ class Pair:
             for peer, request in self.subscription.take_requests(self.uids, self.now):
                 if peer == THEM:
                     assert decode_message(request.encode()) == request
-                    self.publisher.subscribe(US, request, self.now)
+                    self.publisher.subscribe(US, request, self.now, is_local=False)
             for _, response in self.publisher.take_messages(self.now):
                 self.sent.append(response.encode())
                 message = decode_message(self.sent[-1])

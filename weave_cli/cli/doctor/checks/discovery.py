@@ -13,7 +13,7 @@ from weave_cli.base.fixes import Safe, advise, decide, paste
 from weave_cli.base.host_files import on_host
 from weave_cli.base.names import DISCOVERY_DIRECTORY, DISCOVERY_SOCKET
 from weave_cli.cli.doctor.checks.unlisted import check_unlisted
-from weave_cli.cli.doctor.checks.withheld_labels import check_withheld_labels
+from weave_cli.cli.doctor.checks.withheld_labels import check_withheld_labels, describe_refusal
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
 from weave_cli.engine.api_types import ContainerDetails, ContainerRow
@@ -102,6 +102,7 @@ def list_problems(status: DiscoveryStatus) -> Iterator[Finding]:
             why="containers there leave the list 30 s after their router stopped, even if they still run",
             fix=advise("run 'weave relaunch' there"),
         )
+    yield from map(describe_refusal, status["refusedPrefixes"])
     yield from map(_describe_conflict, status["conflicts"])
     if containers := ", ".join(status["omittedContainers"]):
         yield warning(

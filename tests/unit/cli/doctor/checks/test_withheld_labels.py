@@ -7,11 +7,11 @@ from weave_cli.attach.traefik_settings import list_used_labels
 from weave_cli.cli.doctor.checks.withheld_labels import find_withheld_labels
 
 
-def check(*, args=(), env=(), older=()):
+def check(*, args=(), env=(), older=(), prefixes=("traefik.",)):
     details = {"Name": "/proxy", "Args": args, "Config": {"Image": "traefik:3.7", "Env": env}}
     status = {
         "network": "edge",
-        "labelPrefixes": ["traefik."],
+        "labelPrefixes": prefixes,
         "withheldLabels": ["zone"],
         "usedLabels": [],
         "olderHosts": older,
@@ -34,6 +34,11 @@ def test_label_is_found_in_arguments_and_environment(text):
         assert (
             decided(finding.fix) == "weave discovery enable --label-prefix=traefik. --label-prefix=zone edge"
         )
+
+
+def test_chosen_label_that_its_host_refuses_is_reported():
+    (finding,) = check(args=["!Label(`zone`,`a b`)"], prefixes=["zone"])
+    assert finding.message == "Traefik uses labels that their hosts do not share: zone"
 
 
 def test_short_label_is_a_problem_only_while_a_host_is_older():
