@@ -163,7 +163,7 @@ def check_routes(site):
         assert_refused(result, f"routing table 52 sends traffic for {subnet} to eth0")
         assert read_exposure(host, "shop") is None
         host.run(re.search(r"'(ip .*?)'", result.stderr)[1])
-    assert "out of this host's route 10.0.0.0/8" in host.run(f"{EXPOSE} 2>&1")
+    assert "out of this host's route 172.16.0.0/16" in host.run(f"{EXPOSE} 2>&1")
     for family in FAMILIES:
         site.compare(site.client, SMALL, family)
 
@@ -187,7 +187,7 @@ def test_an_exposed_network_behaves_like_a_routed_bridge(site):
     site.compare(Namespace.of(host), {"from the LAN address": partial(ping, options=f"-I{host.ip}")})
     check_operator_rules(site)
 
-    host.run(f"ip route add 10.0.0.0/8 via {site.lan[4](254)} && docker stop weave")
+    host.run(f"ip route add 172.16.0.0/16 via {site.lan[4](254)} && docker stop weave")
     host.run("iptables -w -t mangle -F && ip6tables -w -t mangle -F")
     check_traffic_first(site, site.start_router, is_forwarded=True)
     assert read_exposure(host, "shop")["Error"] == ""
