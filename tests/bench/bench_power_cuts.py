@@ -1,17 +1,19 @@
 """Seconds until many containers run again after a power cut, and after a restart of Docker.
 
-    python -m tests.bench.bench_power_cuts [--engine VERSION] [--release COMMIT] [CONTAINERS]
+    python -m tests.bench.bench_power_cuts [--engine VERSION] [--release COMMIT] [--no-compose] [CONTAINERS]
 
 The containers belong to six Compose projects, each with a network of its own and a database that the others
 depend on. The networks are Docker's overlays, then bridges, then weave's after an encrypted launch, and then
 weave runs as systemd services. systemd runs the engine in all four. Each figure is one run. The CPU time is
 that from the power cut until all containers run. `--release` adds a column for that commit, in containers.
+With `--no-compose`, the same containers belong to no project, as after `docker run`.
 """
 
 from __future__ import annotations
 
 import argparse
 import os
+from functools import partial
 from typing import Final
 
 from tests.bench.bench_containers import list_addresses, time_restart
@@ -27,7 +29,7 @@ _DEADLINE_S: Final = 1800.0
 _PROJECTS: Final = 6
 
 
-def _fill(host: LabHost, count: int, create_network: str, prefix: str) -> None:
+def _fill(host: LabHost, count: int, create_network: str, prefix: str, *, in_projects: bool) -> None:
     networks = [f"{prefix}{number}" for number in range(_PROJECTS)]
     host.run(" && ".join(f"{create_network} {name}" for name in networks), timeout=300)
     lines = []
@@ -36,7 +38,7 @@ def _fill(host: LabHost, count: int, create_network: str, prefix: str) -> None:
         service, needs = ("db", "") if number < _PROJECTS else (f"app{number}", "db:service_started:false")
         labels = {"project": name, "service": service, "depends_on": needs, "oneoff": "False"}
         options = " ".join(f"--label com.docker.compose.{key}={value}" for key, value in labels.items())
-        lines.append(f"--net={name} {options} busybox sleep 1d")
+        lines.append(f"--net={name} {options if in_projects else ''} busybox sleep 1d")
     run = "docker run -d --init --restart=always --label bench"
     host.run(f"xargs -L1 {run}", stdin="\n".join(lines), timeout=_DEADLINE_S)
 
@@ -69,22 +71,24 @@ def main() -> None:
     parser.add_argument("containers", type=int, nargs="?", default=40)
     parser.add_argument("--engine", default=engines.INSTALLED)
     parser.add_argument("--release")
+    parser.add_argument("--no-compose", action="store_true")
     arguments = parser.parse_args()
     count = arguments.containers
+    fill = partial(_fill, in_projects=not arguments.no_compose)
     prepare_process()
     with Lab(engines.prepare(arguments.engine)) as lab:
         host = lab.host(1)
         boot_with_systemd(host)
         host.run(f"docker swarm init --advertise-addr {host.ip}")
-        _fill(host, count, "docker network create -d overlay --attachable", "overlay")
+        fill(host, count, "docker network create -d overlay --attachable", "overlay")
         columns = {"overlay": (overlay := _measure(host, count))}
         host.replace()
         boot_with_systemd(host)
-        _fill(host, count, "docker network create", "plain")
+        fill(host, count, "docker network create", "plain")
         columns["bridge"] = _measure(host, count, overlay)
         host.run("docker ps -aq | xargs docker rm -f", timeout=_DEADLINE_S)
         host.run("docker network prune -f && weave launch --encrypt", timeout=300)
-        _fill(host, count, "weave network create", "shop")
+        fill(host, count, "weave network create", "shop")
         columns["containers"] = _measure(host, count, overlay)
         host.run("weave install-service", timeout=300)
         columns["services"] = _measure(host, count, overlay)
@@ -94,7 +98,7 @@ def main() -> None:
             install_release(host, arguments.release)
             weave = f"env -C / PYTHONPATH={DIRECTORY} python -m weave_cli"
             host.run(f"{weave} launch --encrypt", timeout=300)
-            _fill(host, count, f"{weave} network create", "shop")
+            fill(host, count, f"{weave} network create", "shop")
             columns[arguments.release] = _measure(host, count, overlay)
     print(render_growth(f"{count} containers", columns))
 

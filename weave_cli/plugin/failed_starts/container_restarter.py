@@ -1,7 +1,7 @@
 """Starts the containers that weave has kept from starting, and keeps trying while they are wanted.
 
 Before Docker 29, they get their last addresses only if one at a time requests an address (see
-ipam/last_address.py). From then on, Compose projects start side by side, each in its own order.
+ipam/last_address.py). From then on, only the containers of one Compose project wait for each other.
 Containers that a user stopped stay stopped, and so do those without a restart policy unless their start has
 just failed (see failure_times.py). Containers that failed because they need one of these follow it.
 
@@ -191,7 +191,7 @@ class ContainerRestarter:
         starts: list[asyncio.Task[None]] = []
         for position, entry in enumerate(due):
             is_needed = (entry.dependencies.includes(earlier.dependencies) for earlier in due[:position])
-            queue = queues["" if has_one_queue else entry.dependencies.project]
+            queue = queues["" if has_one_queue else entry.dependencies.project or entry.id]
             name = "" if has_one_queue else entry.name
             start = self._start(entry, name, queue, [*compress(starts, is_needed)], len(due) - position - 1)
             starts.append(asyncio.create_task(start))

@@ -69,12 +69,13 @@ def test_the_oldest_container_is_started_first(host):
     assert started == names
 
 
-def test_a_slow_start_is_not_overtaken_on_docker_29(host):
+def test_a_slow_start_delays_no_other_on_docker_29(host):
     names = ["db", "app", "web"]
     host.engine.info["ServerVersion"] = "29.0.0"
     host.launch()
     for name in names:
         host.docker.run(name, restart="always")
+    addresses = [host.docker.address(name) for name in names]
     host.docker.stop(*names)
     host.plugin.stop()
     fail_to_start(host, *names)
@@ -87,9 +88,9 @@ def test_a_slow_start_is_not_overtaken_on_docker_29(host):
     host.engine.start = start_slowly
     host.start_plugin()
     host.wait(1)
-    assert list_running(host) == ["db"]
+    assert list_running(host) == ["db", "web"]
     host.wait(10)
-    assert sorted(list_running(host)) == sorted(names)
+    assert [host.docker.address(name) for name in names] == addresses
 
 
 @pytest.mark.acts("restart a container on a recreated network")

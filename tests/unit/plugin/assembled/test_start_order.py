@@ -102,7 +102,7 @@ def test_a_slow_project_delays_others_only_before_docker_29(host, version, meanw
 
 
 @pytest.mark.parametrize("is_compose", [True, False], ids=["in a project", "outside Compose"])
-def test_another_project_does_not_let_a_container_overtake_an_older_one(host, is_compose):
+def test_a_container_waits_for_an_older_one_only_in_its_project(host, is_compose):
     names = ["a-db-1", "a-app-1", "b-web-1"]
     host.engine.info["ServerVersion"] = "29.0.0"
     host.launch()
@@ -123,4 +123,5 @@ def test_another_project_does_not_let_a_container_overtake_an_older_one(host, is
     host.engine.on_start = lambda container: started.append(container.name)
     recover()
     host.wait(10)
-    assert started == ["b-web-1", "a-db-1", "a-app-1"]
+    assert started.index("a-db-1") == (1 if is_compose else 2) and len(started) == 3
+    assert (started[-1] == "a-app-1") == is_compose
