@@ -72,7 +72,6 @@ from weave_cli.plugin.stopping_containers import StoppingContainers
 from weave_cli.plugin.veth_pairs import VethPairs
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.presence import keep_daemon_registered, report_failing_tasks
-from weave_cli.router_api.responses import AllocatorState
 
 log = logging.getLogger(__name__)
 
@@ -316,7 +315,7 @@ class Plugin:
 
     async def _is_allocator_paused(self) -> bool:
         with suppress(RouterError):
-            return (await self._router.get_allocator_status()).state is AllocatorState.UNAVAILABLE
+            return (await self._router.get_allocator_status()).is_paused
         return False
 
     async def _wait_until_connected(self, container_id: str, name: str, waiting: int) -> None:

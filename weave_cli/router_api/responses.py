@@ -79,6 +79,8 @@ class AllocatorStatus(NamedTuple):
     """The state in words, for error messages, such as `awaiting consensus (quorum: 2, known: 1)`."""
     withheld: Mapping[str, str] = {}
     """Why a waiting request may not have any of the free addresses, by its subnet."""
+    is_paused: bool = False
+    """It is unavailable, and no request for an address can change that."""
 
 
 class RejoinResult(StrEnum):
@@ -226,7 +228,8 @@ def read_allocator_status(response: Response) -> AllocatorStatus:
     fields = read_json(response)
     try:
         state = AllocatorState(fields["state"])
-        return AllocatorStatus(state, fields["description"], dict(fields.get("withheld", ())))
+        withheld = dict(fields.get("withheld", ()))
+        return AllocatorStatus(state, fields["description"], withheld, is_paused=fields.get("paused") is True)
     except (KeyError, TypeError, ValueError) as error:
         raise RouterError(f"the router returned an invalid allocator status: {fields!r:.80}") from error
 

@@ -52,14 +52,15 @@ def test_a_script_stops_and_starts_all_containers(host):
     assert "vethwe" not in host.run("ip -o link")
 
     # At the same time, because Docker waits 15 s for the plugin in each.
-    failed_run = "docker run -d --restart=always --name new --net shop busybox sleep 1d"
-    run(host, f"docker start db & docker start web & docker start retired & {failed_run}; wait")
+    always = f"{RUN} --restart=always --net shop"
+    failed_runs = f"{always} --name new {SLEEP} & {always} {SLEEP}"
+    run(host, f"docker start db & docker start web & docker start retired & {failed_runs}; wait")
     assert list_running(host) == set()
     host.run(f"touch -d '1 hour ago' {find_state_file(host, 'web')}")
     run(host, "docker update --restart=no retired && docker start weave weaveplugin")
-    until(lambda: "db" in list_running(host), 90, "the plugin starts the container")
+    until(lambda: {"db", "new"} <= list_running(host), 90, "the plugin starts the containers")
     fix = find_fix(host, "failed to start while weave was not running: web, retired")
-    assert list_running(host) == {"weave", "weaveplugin", "db"}
+    assert list_running(host) == {"weave", "weaveplugin", "db", "new"}
     run(host, decided(fix))
     assert "failed to start" not in host.sh("weave doctor", timeout=LIMIT_S).stdout
     assert (address(host, "db"), address(host, "web")) == before

@@ -111,9 +111,12 @@ class RouterRoutes:
         if ipam is None:
             return web.json_response({"state": AllocatorState.DISABLED, "description": ""})
         state = AllocatorState.UNAVAILABLE
-        if "Refusal" not in ipam and "Pause" not in ipam:
+        is_paused = "Refusal" in ipam or "Pause" in ipam
+        if not is_paused:
             state = _ALLOCATOR_STATES.get(find_ring_state(ipam), state)
         status: dict[str, object] = {"state": state, "description": status_text.describe_allocator(ipam)}
+        if is_paused:
+            status["paused"] = True
         if self._router.addresses and (withheld := self._router.addresses.explain_withheld()):
             status["withheld"] = withheld
         return web.json_response(status)

@@ -73,6 +73,18 @@ def test_a_restored_host_starts_its_containers_when_its_peer_returns(host, peer)
     assert list_running(host) == ["job", "web"] and not read_verdict(host)
 
 
+def test_a_container_does_not_wait_for_an_allocator_that_waits_for_its_first_request(host):
+    host.launch()
+    host.docker.create("web", restart="always")
+    host.plugin.stop()
+    web = host.engine.containers["web"]
+    web.status, web.error = "exited", "IpamDriver.RequestAddress: allocator status: awaiting consensus"
+    assert not host.report()["IPAM"]["Entries"]
+    host.start_plugin()
+    host.wait(5)
+    assert list_running(host) == ["web"]
+
+
 def test_attempts_become_rare_and_end_with_a_refusal_that_lasts(host):
     host.launch()
     fail_without_plugin(host, web="always", placed="always")
