@@ -71,7 +71,9 @@ def check_real_project(internet: Internet, server: LabHost, home: LabHost) -> No
         until(lambda site=site: visit(site) == _PAGE, 180, f"site {site} works with the guide's advice")
 
     health_check = "http.services.wiki.loadbalancer.healthcheck.path=/"
-    start_site(home, "replica", "--net=edge", f"{_PORT_LABEL}=8000", health_check, port=8000)
+    labels = _LABELS | _CORRECTIONS
+    router = [f"{name}={value}" for name, value in labels.items() if name.startswith("http.routers.tls.")]
+    start_site(home, "replica", "--net=edge", f"{_PORT_LABEL}=8000", health_check, *router, port=8000)
     until(lambda: visit("tls") == _NOT_FOUND, 60, "Traefik drops a service whose replicas differ")
     find_fix(server, "define the same Traefik service wiki differently")
     in_project(home, "docker rm -f replica && docker compose down", _DIRECTORY)
