@@ -24,13 +24,14 @@ def _add_to_inventory(host: LabHost, directory: Path, **variables: object) -> No
     entry = shlex.join([*host.entry(), "env", "-i", *map("=".join, host.environment.items())])
     ssh.write_text(f'#!/bin/bash\nexec {entry} sh -c "${{@: -1}}"\n')
     ssh.chmod(0o755)
-    variables |= {
+    defaults = {
         "ansible_pipelining": True,
         "ansible_python_interpreter": "/usr/bin/python3",
         "ansible_ssh_executable": str(ssh),
         "ansible_ssh_transfer_method": "piped",
         "weave_address": host.ip,
     }
+    variables = {name: value for name, value in (defaults | variables).items() if value is not None}
     (directory / "host_vars").mkdir(exist_ok=True)
     (directory / f"host_vars/{host.name}.json").write_text(json.dumps(variables))
 
@@ -75,6 +76,18 @@ def test_the_play_is_idempotent(lab: Lab, package: Path, tmp_path: Path) -> None
     assert (router["nickname"], router["encryption"]) == ("third", True)
     wait_for_ping(three, "bar", "foo")
 
+    # The first host is reinstalled. Only it has an address, and the members get a new package.
+    one.replace()
+    one = prepare_host(lab, 1)
+    _add_to_inventory(one, tmp_path)
+    inventory = tmp_path / "inventory.ini"
+    inventory.write_text("[weave]\nhost1\nhost2\nhost3\n")
+    for host in (two, three):
+        _add_to_inventory(host, tmp_path, weave_address=None)
+    assert _play(tmp_path, Path(shutil.copy(package, tmp_path / "next.deb"))) == [5, 3, 3]
+    one.run("docker run -d --init --name baz --net=weave $(weave dns-args) busybox sleep 1d")
+    wait_for_ping(three, "bar", "baz")
+
 
 @pytest.mark.timeout(1800)
 def test_the_play_accepts_a_password(lab: Lab, package: Path, tmp_path: Path) -> None:
@@ -86,3 +99,7 @@ def test_the_play_accepts_a_password(lab: Lab, package: Path, tmp_path: Path) ->
     assert _play(tmp_path, package) == [6, 6, 6]
     assert hosts[1].run("cat /etc/weave-password") == password
     assert _play(tmp_path, package) == [0, 0, 0]
+
+    hosts[0].run("weave stop")
+    hosts[1].run("weave reset && weave launch", timeout=180)
+    assert _play(tmp_path, package) == [2, 1, 0]
