@@ -19,7 +19,7 @@ from weave_cli.net.addresses import parse_cidr
 #: The modules whose imports of the kernel's functions are replaced with the methods of the same names.
 _CALLERS = """
 attach.address_claims attach.addresses.observation attach.container attach.dns attach.records
-deploy.gateway_isolator
+deploy.gateway_ipv6 deploy.gateway_isolator
 deploy.new_gateway
 plugin.gateway_keeper plugin.ipam.local_endpoints plugin.multicast_routes plugin.lost_interfaces
 plugin.registrar plugin.shared_networks plugin.veth_pairs plugin.wiring
@@ -50,6 +50,7 @@ class FakeKernel:
         self.guests = guests.FakeGuests()
         self.is_gateway_isolated = False
         self.refuses_removals = False
+        self.ipv6_addresses = []
         self._indexes = itertools.count(2)
         self._event_senders = []
         self.add_link(BRIDGE)
@@ -173,6 +174,21 @@ class FakeKernel:
 
     def has_ipv6(self):
         return False
+
+    def list_external_ipv6(self):
+        return self.ipv6_addresses
+
+    def has_ipv6_default_route(self):
+        return True
+
+    def list_autoconfigured_interfaces(self):
+        return []
+
+    def has_docker_rules(self):
+        return True
+
+    def docker_manages_ipv6(self):
+        return True
 
     def uses_reserved_addresses(self):
         return False

@@ -132,6 +132,7 @@ class DockerDaemon(FakeEngine):
             "Options": options,
             "Labels": body.get("Labels") or {},
             "Internal": bool(body.get("Internal")),
+            "EnableIPv6": bool(body.get("EnableIPv6")),
             "ConfigOnly": bool(body.get("ConfigOnly")),
         }
         if row["ConfigOnly"]:

@@ -2,7 +2,7 @@
 
 Right after `Join`, Docker connects the container to that bridge, and creates it without those settings if it
 is missing. So `CreateEndpoint`, which precedes `Join`, waits until the bridge exists, and until an outdated
-one that is unused was replaced.
+one that is unused was replaced. A bridge is also outdated if it can safely get the IPv6 that a network needs.
 
 Docker serves no API while it starts. If the bridge is then missing or recorded as outdated, `CreateEndpoint`
 fails, and the plugin starts the container later. Without a record of the bridge, its ports are isolated as a
@@ -23,7 +23,8 @@ from typing import Final, NamedTuple
 from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import DockerError, HostError, StoreError, WeaveError
 from weave_cli.base.json_values import Json
-from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
+from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, PLUGIN_DRIVERS
+from weave_cli.deploy.gateway_ipv6 import add_ipv6, is_host_ready, lacks_ipv6, may_add_unattended
 from weave_cli.deploy.gateway_isolator import should_isolate
 from weave_cli.deploy.new_gateway import create_new_gateway, leave_mesh_subnets, list_subnets, overlaps
 from weave_cli.engine import gateway_network
@@ -92,6 +93,7 @@ class _Observation(NamedTuple):
 
     device_index: int | None
     uplink_mtu: int
+    is_ready_for_ipv6: bool
 
 
 class GatewayKeeper:
@@ -106,6 +108,9 @@ class GatewayKeeper:
         self._needed: set[IPv4Network] = set()
         self._defaults: Mapping[str, str] | None = None
         self._verified: _Observation | None = None
+        self._lacks_ipv6 = False
+        #: Another attempt would only delay each container, and each boot.
+        self._has_ipv6_failed = False
         self._lock = asyncio.Lock()
         #: Shared by all waiting calls, and never cancelled: its thread would go on changing the bridge.
         self._update: asyncio.Task[bool] | None = None
@@ -121,11 +126,17 @@ class GatewayKeeper:
     def check_again(self) -> None:
         """Docker has returned, perhaps with other settings."""
         self._defaults = self._verified = None
+        self._has_ipv6_failed = False
         self._wake.set()
 
     def on_event(self, event: Event) -> None:
-        if isinstance(event, NetworkEvent) and (event.action, event.driver) == ("create", "bridge"):
+        if not isinstance(event, NetworkEvent):
+            return
+        if (event.action, event.driver) == ("create", "bridge"):
             self._wake.set()  # a command may have recreated the bridge
+        elif event.action in ("create", "destroy") and event.driver in PLUGIN_DRIVERS:
+            self._verified = None  # the network may have IPv6
+            self._wake.set()
 
     async def keep_isolated(self) -> None:
         """Restore the rules after `nft flush ruleset`. Runs forever."""
@@ -183,7 +194,8 @@ class GatewayKeeper:
 
     def _observe(self) -> _Observation:
         link = find_link(self._record.device)
-        return _Observation(link.index if link else None, read_uplink_mtu())
+        is_ready_for_ipv6 = self._lacks_ipv6 and is_host_ready()
+        return _Observation(link.index if link else None, read_uplink_mtu(), is_ready_for_ipv6)
 
     async def _check(self, *, may_change: bool) -> bool:
         """Compare the bridge with the settings. Returns whether Docker has responded."""
@@ -212,6 +224,9 @@ class GatewayKeeper:
         if bridge is None:
             return
         record = await self._docker.call(_read_record, bridge, settings)
+        was_host_ready = is_host_ready()  # before the decision, so that no later change is missed
+        if await self._is_ipv6_due():
+            record = record._replace(is_outdated=True)
         self._subnets = list_subnets([bridge])
         self._save(record)
         try:
@@ -222,7 +237,9 @@ class GatewayKeeper:
         if link is None or record.is_outdated:
             self._verified = None
         else:
-            self._verified = _Observation(link.index, settings.uplink_mtu)
+            self._verified = _Observation(
+                link.index, settings.uplink_mtu, self._lacks_ipv6 and was_host_ready
+            )
 
     async def _update_bridge(self, settings: HostSettings) -> None:
         call = self._docker.call
@@ -237,11 +254,27 @@ class GatewayKeeper:
             await call(_create, settings, self._record)
         elif await call(gateway_network.replace_if_outdated, bridge, settings):
             log.info("recreated network %s with the settings of this host", DOCKER_GATEWAY_BRIDGE)
+        if not (bridge and bridge.get("Containers")) and await self._is_ipv6_due():
+            await self._add_ipv6(settings)
         needed, self._needed = self._needed, set()
         if subnet := await call(leave_mesh_subnets, settings, needed=needed):
             log.info(
                 "moved network %s to %s: it overlapped with a weave network", DOCKER_GATEWAY_BRIDGE, subnet
             )
+
+    async def _is_ipv6_due(self) -> bool:
+        self._lacks_ipv6 = await self._docker.call(lacks_ipv6)
+        return self._lacks_ipv6 and not self._has_ipv6_failed and await self._docker.call(may_add_unattended)
+
+    async def _add_ipv6(self, settings: HostSettings) -> None:
+        self._is_changing = True
+        try:
+            await self._docker.call(add_ipv6, settings)
+        except QueryError as error:
+            self._has_ipv6_failed = True
+            log.warning("cannot give %s IPv6: %s", DOCKER_GATEWAY_BRIDGE, error)
+        else:
+            log.info("recreated network %s with IPv6", DOCKER_GATEWAY_BRIDGE)
 
     def _save(self, record: _Record) -> None:
         if record == self._record and self._has_record:

@@ -78,9 +78,9 @@ def test_the_mtu_never_falls_below_the_minimum_of_ipv6(lab: Lab, two_hosts: TwoH
             host.run("ip link set eth0 mtu 1500")
 
 
-def check_external_ipv6(lab: Lab, host: LabHost, client: LabHost) -> None:
+def check_external_ipv6(lab: Lab, host: LabHost, client: LabHost, network: str = "weave") -> None:
     """A published port sees the client's own address, and the container reaches the client."""
-    start(host, "mail", "--net=weave -p 8080:80")
+    start(host, "mail", f"--net={network} -p 8080:80")
     host.run("docker exec -d mail sh -c 'httpd -fv -h /etc 2>/log'")
     until(lambda: client.run("curl -gsf -m 5 http://[$HOST1_IPV6]:8080/hosts"), 20, "the port answers")
     assert f"[{lab.switch.address6(client.number)}]" in host.run("docker exec mail cat /log")
@@ -109,6 +109,19 @@ def test_the_gateway_bridge_gets_ipv6_when_that_is_safe(lab: Lab, dual_stack: Tw
     check_external_ipv6(lab, host, client)
     host.run("weave reset --force")
     assert (host.run(_HAS_IPV6), host.run(_SUBNETS)) == ("false", "172.30.0.0/24")
+
+
+@pytest.mark.night
+def test_a_network_from_another_host_gives_the_gateway_bridge_ipv6(lab: Lab, dual_stack: TwoHosts) -> None:
+    host, client = dual_stack
+    host.run("weave launch", timeout=120)
+    start(host, "web", "--init --net=weave")
+    client.run("weave launch --wait $HOST1 && weave network create --ipv6 shop", timeout=120)
+    assert [problem.split(":")[0] for problem in list_problems(host, "gateway")] == ["gateway.ipv6"]
+    assert "containers use it" in host.run("weave network create --ipv6 blog 2>&1")
+    host.run("docker stop web")
+    assert list_problems(host, "gateway") == []
+    check_external_ipv6(lab, host, client, "shop")
 
 
 @pytest.mark.night

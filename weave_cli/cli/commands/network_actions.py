@@ -12,7 +12,7 @@ from typing import Final
 from weave_cli.base.clock import poll, read_steady
 from weave_cli.base.docker_service import STOP_EFFECT
 from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.errors import DockerError, RouterError, UsageError
+from weave_cli.base.errors import DockerError, HostError, RouterError, UsageError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.fixes import Message
 from weave_cli.base.interrupts import FINISHED, uninterruptible
@@ -40,6 +40,11 @@ from weave_cli.deploy.systemd.services import format_log_command
 from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.engine.connection.client import Docker, open_docker, read_engine_facts
 from weave_cli.engine.docker_network import DockerNetwork
+from weave_cli.lifecycle.operations.gateway_bridge import (
+    describe_missing_ipv6,
+    list_obstacles,
+    needs_operator_for_ipv6,
+)
 from weave_cli.net.addresses import is_ipv6, parse_cidr, parse_subnet
 from weave_cli.net.container_isolation import ISOLATE_CONTAINERS
 from weave_cli.net.ip_ranges import format_ip_ranges, parse_ip_ranges
@@ -158,6 +163,8 @@ def _create(name: str, request: NetworkRequest) -> NetworkEntry:
     # A subnet that the router chooses, or one inside the range, has been compared with the routes already.
     if request.subnet and created.definition.allocated_from:
         _warn_of_overlaps(created)
+    if created.definition.subnet6 and not request.is_internal:
+        _warn_of_hidden_clients()
     warn_if_network_changed(name)
     default_subnet = call_router(lambda api: api.default_subnet(), settings)
     if parse_subnet(created.definition.subnet).network.overlaps(default_subnet.network):
@@ -184,6 +191,13 @@ def _warn_of_overlaps(network: NetworkEntry) -> None:
             for finding in check_subnets(open_docker(settings), [network], parse_cidr(ipam["Range"]), routes):
                 lead = f"WARNING: {finding.message}: {finding.why}.\nTo fix it:"
                 get_output().notice(Message(lead, finding.fix), NoticeCode.RANGE_OVERLAP)
+
+
+def _warn_of_hidden_clients() -> None:
+    with suppress(DockerError, HostError):  # the network has been created
+        docker = open_docker(read_settings())
+        if needs_operator_for_ipv6(docker):
+            get_output().notice(describe_missing_ipv6(docker, list(list_obstacles(docker))))
 
 
 def _list_subnets(entry: NetworkEntry) -> list[str]:

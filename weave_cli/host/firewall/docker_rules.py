@@ -14,11 +14,16 @@ from weave_cli.host.system.unix_sockets import find_server
 DOCKER_RULES_LOST: Final = "Docker's NAT rules are gone, as after 'nft flush ruleset'"
 
 
+def has_docker_rules() -> bool:
+    """Whether Docker's NAT rules for IPv4 are present. Raises HostError."""
+    return has_docker_table("ip") or any(
+        rule.endswith("-j DOCKER") for backend in (NFT, LEGACY) for rule in list_rules(backend, NAT)
+    )
+
+
 def has_lost_docker_rules(docker_socket: str) -> bool:
     """Whether dockerd should have NAT rules, but has none. False if its settings are unknown."""
-    if has_docker_table("ip"):
-        return False
-    if any(rule.endswith("-j DOCKER") for backend in (NFT, LEGACY) for rule in list_rules(backend, NAT)):
+    if has_docker_rules():
         return False
     server = find_server(docker_socket)
     dockerd = parse_command_line(server.arguments, server.directory) if server else None

@@ -1,8 +1,4 @@
-"""Gives Docker's gateway bridge the host's settings and IPv6 at launch, and undoes that at reset.
-
-Docker creates that bridge with IPv4 only. Its userland proxy then relays IPv6 clients of published ports, so
-they all appear to come from the bridge's own address.
-"""
+"""Gives Docker's gateway bridge the host's settings and IPv6 at launch, and undoes that at reset."""
 
 from __future__ import annotations
 
@@ -11,19 +7,17 @@ from contextlib import suppress
 from datetime import timedelta
 from typing import Final, NamedTuple
 
-from weave_cli import __version__
 from weave_cli.base.docker_service import advise_on_docker_restart, find_docker_service
 from weave_cli.base.errors import DockerError, HostError
 from weave_cli.base.escaping import join_words
 from weave_cli.base.fixes import NO_FIX, Fix, Message, advise, decide
 from weave_cli.base.interrupts import uninterruptible
-from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, LABEL, PLUGIN_DRIVERS
+from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, LABEL
 from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import is_older
-from weave_cli.deploy.gateway_isolator import should_isolate
-from weave_cli.deploy.new_gateway import create_new_gateway
-from weave_cli.engine import lookup, networks
+from weave_cli.deploy.gateway_ipv6 import add_ipv6, may_add_unattended, needs_ipv6
+from weave_cli.engine import networks
 from weave_cli.engine.api_types import NetworkDetails
 from weave_cli.engine.connection.client import Docker, read_engine_facts
 from weave_cli.engine.connection.errors import QueryError
@@ -35,22 +29,14 @@ from weave_cli.engine.gateway_network import (
     inspect_gateway,
     is_replaceable,
     read_bridge_defaults,
-    recreate_gateway,
     remove_probes,
     replace_if_outdated,
 )
-from weave_cli.engine.gateway_settings import (
-    REPLACED_LABEL,
-    Creator,
-    HostSettings,
-    find_creator,
-    is_isolated_by_weave,
-)
+from weave_cli.engine.gateway_settings import REPLACED_LABEL, HostSettings, is_isolated_by_weave
 from weave_cli.host.firewall.docker_rules import DOCKER_RULES_LOST, has_lost_docker_rules
 from weave_cli.host.firewall.gateway_isolation import list_isolation_tables, remove_isolation
 from weave_cli.host.firewall.iptables import docker_manages_ipv6
 from weave_cli.host.netlink.routes import read_uplink_mtu
-from weave_cli.host.system.own_addresses import list_external_ipv6
 from weave_cli.host.system.sysctls import list_autoconfigured_interfaces
 from weave_cli.lifecycle.gateway_advice import advise_on_vacating, find_advice
 from weave_cli.lifecycle.guest_advice import find_guest_advice
@@ -106,15 +92,12 @@ def _warn_about_guests(bridge: NetworkDetails | None, reporter: Reporter) -> Non
             )
 
 
-def needs_ipv6(client: Docker) -> bool:
-    """Return whether the host and a non-internal weave network have IPv6, but the gateway bridge lacks it."""
-    rows = lookup.list_network_rows(client)
-    with_ipv6 = [row for row in rows if row.get("EnableIPv6") and not row.get("Internal")]
-    return (
-        any(row["Driver"] in PLUGIN_DRIVERS for row in with_ipv6)
-        and not any(row["Name"] == DOCKER_GATEWAY_BRIDGE for row in with_ipv6)
-        and bool(list_external_ipv6())
-    )
+def needs_operator_for_ipv6(client: Docker) -> bool:
+    """Return whether the bridge needs IPv6, and the plugin will not add it for the next container."""
+    if not needs_ipv6(client):
+        return False
+    bridge = inspect_gateway(client)
+    return bool(bridge and bridge.get("Containers")) or not may_add_unattended(client)
 
 
 def list_obstacles(client: Docker) -> Iterator[Obstacle]:
@@ -161,7 +144,9 @@ def ensure_gateway_ipv6(client: Docker, reporter: Reporter) -> None:
     obstacles = list(list_obstacles(client))
     if not obstacles:
         try:
-            _add_ipv6(client)
+            settings = read_host_settings(client)
+            with uninterruptible():
+                add_ipv6(client, settings)
         except DockerError as error:
             obstacles = [Obstacle(error.message, advise("Fix that error."))]
         else:
@@ -169,35 +154,14 @@ def ensure_gateway_ipv6(client: Docker, reporter: Reporter) -> None:
                 f"Created {DOCKER_GATEWAY_BRIDGE} with IPv6. Docker turns on IPv6 forwarding for it."
             )
             return
-    problem = (
-        f"WARNING: {DOCKER_GATEWAY_BRIDGE} has no IPv6, so {NO_IPV6_CONSEQUENCE}.\n"
-        f"It was not changed: {'; '.join(obstacle.reason for obstacle in obstacles)}."
-    )
-    reporter.notice(Message(f"{problem}\nTo change it:", describe_fix(client, obstacles)))
+    reporter.notice(describe_missing_ipv6(client, obstacles))
 
 
-def _add_ipv6(client: Docker) -> None:
-    old = inspect_gateway(client)
-    settings = read_host_settings(client)
-    with uninterruptible():
-        if old is not None:
-            networks.remove_network(client, old["Id"], name=DOCKER_GATEWAY_BRIDGE)
-        try:
-            _recreate(client, old, settings, with_ipv6=True)
-        except DockerError:
-            if old is not None and inspect_gateway(client) is None:
-                _recreate(client, old, settings, with_ipv6=False)
-            raise
-
-
-def _recreate(client: Docker, old: NetworkDetails | None, settings: HostSettings, *, with_ipv6: bool) -> None:
-    if old is not None and find_creator(old) is Creator.OPERATOR:
-        labels = {LABEL: __version__, REPLACED_LABEL: "true"} if with_ipv6 else {}
-        copy_gateway(client, old, labels, with_ipv6=with_ipv6)
-    elif old is not None:
-        recreate_gateway(client, settings, old, with_ipv6=with_ipv6)
-    else:
-        create_new_gateway(client, settings, with_ipv6=with_ipv6, by_weave=should_isolate(client))
+def describe_missing_ipv6(client: Docker, obstacles: list[Obstacle]) -> Message:
+    lines = [f"WARNING: {DOCKER_GATEWAY_BRIDGE} has no IPv6, so {NO_IPV6_CONSEQUENCE}."]
+    if obstacles:
+        lines.append(f"It was not changed: {'; '.join(obstacle.reason for obstacle in obstacles)}.")
+    return Message("\n".join([*lines, "To change it:"]), describe_fix(client, obstacles))
 
 
 def restore_gateway_bridge(session: Session) -> None:

@@ -2,6 +2,9 @@
 
 import pytest
 
+from weave_cli.deploy import gateway_ipv6
+from weave_cli.engine.connection.errors import QueryError
+
 GATEWAY = "docker_gwbridge"
 BINDING = "com.docker.network.bridge.host_binding_ipv4"
 
@@ -41,3 +44,79 @@ def test_the_bridge_follows_dockers_new_settings_once_it_is_unused(host, caplog)
     host.docker.stop("web")
     host.docker.start("web")
     assert host.docker.list_networks(GATEWAY)[0]["Options"][BINDING] == "127.0.0.1"
+
+
+def add_ipv6_network(host, **fields):
+    host.docker.create_network("mail", "weave", "10.40.0.0/24", EnableIPv6=True, **fields)
+    host.wait(0.1)
+
+
+def has_ipv6(host):
+    return host.docker.list_networks(GATEWAY)[0]["EnableIPv6"]
+
+
+def restart(host):
+    host.docker.stop("web")
+    host.docker.start("web")
+
+
+@pytest.mark.acts("create or replace `docker_gwbridge`")
+def test_the_bridge_gets_ipv6_once_it_is_unused_and_the_host_has_ipv6(host, caplog):
+    host.launch()
+    host.docker.run("web")
+    add_ipv6_network(host)
+    restart(host)
+    assert not has_ipv6(host)
+    host.kernel.ipv6_addresses.append("2001:db8::1")
+    host.docker.run("other")
+    assert not has_ipv6(host)
+    assert f"{GATEWAY} lacks settings of this host" in caplog.text, "the next boot replaces it"
+    host.docker.stop("other")
+    restart(host)
+    assert has_ipv6(host)
+    assert host.kernel.is_gateway_isolated
+
+
+@pytest.mark.refrains("create or replace `docker_gwbridge`")
+def test_the_bridge_gets_no_ipv6_while_that_could_do_harm(host, monkeypatch):
+    obstacles = {
+        "list_autoconfigured_interfaces": lambda: ["eth0"],
+        "has_ipv6_default_route": lambda: False,
+        "docker_manages_ipv6": lambda: False,
+        "has_docker_rules": lambda: False,
+        "find_creator": lambda _: gateway_ipv6.Creator.OPERATOR,
+    }
+    host.kernel.ipv6_addresses.append("2001:db8::1")
+    host.launch()
+    host.docker.run("web")
+    add_ipv6_network(host, Internal=True)
+    restart(host)
+    assert not has_ipv6(host)
+    for name, replacement in obstacles.items():
+        with monkeypatch.context() as patch:
+            patch.setattr(gateway_ipv6, name, replacement)
+            host.docker.remove_network("mail")
+            add_ipv6_network(host)
+            restart(host)
+            assert not has_ipv6(host), name
+    host.docker.remove_network("mail")
+    add_ipv6_network(host)
+    restart(host)
+    assert has_ipv6(host)
+
+
+def test_containers_start_if_docker_refuses_ipv6(host, monkeypatch, caplog):
+    def recreate(*arguments, with_ipv6):
+        if with_ipv6:
+            raise QueryError("create the bridge", 500, "no IPv6")
+        original(*arguments, with_ipv6=False)
+
+    original = gateway_ipv6.recreate_gateway
+    monkeypatch.setattr(gateway_ipv6, "recreate_gateway", recreate)
+    host.kernel.ipv6_addresses.append("2001:db8::1")
+    host.launch()
+    add_ipv6_network(host)
+    host.docker.run("web")
+    restart(host)
+    assert not has_ipv6(host)
+    assert caplog.text.count(f"cannot give {GATEWAY} IPv6") == 1

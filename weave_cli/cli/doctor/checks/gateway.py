@@ -32,7 +32,7 @@ from weave_cli.lifecycle.operations.gateway_bridge import (
     NO_IPV6_CONSEQUENCE,
     describe_fix,
     list_obstacles,
-    needs_ipv6,
+    needs_operator_for_ipv6,
     read_host_settings,
 )
 from weave_cli.net.addresses import Cidr6, parse_any_cidr
@@ -126,7 +126,7 @@ def _check_settings(client: Docker, bridge: NetworkDetails) -> Iterator[Finding]
 
 def _check_ipv6(client: Docker) -> Iterator[Finding]:
     """Check that containers with IPv6 addresses have external IPv6 connectivity."""
-    if not needs_ipv6(client):
+    if not needs_operator_for_ipv6(client):
         return
     obstacles = list(list_obstacles(client))
     reasons = "; ".join(obstacle.reason for obstacle in obstacles)
