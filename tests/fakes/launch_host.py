@@ -37,6 +37,7 @@ def make_fake_host(engine: FakeEngine) -> Host:
         list_devices=lambda: ["weave", "weave-tap"],
         allow_bridge_traffic=lambda _: None,
         check_firewall=lambda *_: None,
+        remove_dns_redirection=lambda: None,
         remove_network_setup=lambda *_: engine.calls.append("tear down"),
         list_network_setup=lambda _: [removal("device", "weave")],
         list_missing_files=lambda _: [],

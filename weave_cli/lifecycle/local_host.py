@@ -27,6 +27,7 @@ from weave_cli.deploy.systemd import services
 from weave_cli.deploy.systemd.boot_guard import update_boot_guard
 from weave_cli.engine.connection.client import Docker
 from weave_cli.host.devices.bridge import read_bridge
+from weave_cli.host.firewall.own_rules import remove_host_redirection
 from weave_cli.host.network import list_our_devices
 from weave_cli.host.system.run_directory import prepare_run_directory
 from weave_cli.host.system.socket_handover import serve_handover
@@ -52,6 +53,7 @@ class Host:
     list_devices: Callable[[], Iterable[str]]
     allow_bridge_traffic: Callable[[Reporter], None]
     check_firewall: Callable[[Cidr, Reporter], None]
+    remove_dns_redirection: Callable[[], None]
     remove_network_setup: Callable[[Docker, Reporter], None]
     list_network_setup: Callable[[Docker], Iterable[PlannedAction]]
 
@@ -91,6 +93,7 @@ LOCAL_HOST: Final = Host(
     list_devices=list_our_devices,
     allow_bridge_traffic=accept_bridges,
     check_firewall=warn_about_firewall,
+    remove_dns_redirection=remove_host_redirection,
     remove_network_setup=tear_down,
     list_network_setup=list_bridge_removals,
     list_missing_files=list_missing_files,

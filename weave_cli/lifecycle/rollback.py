@@ -35,6 +35,8 @@ def plan_rollback(transaction: Transaction, now: HostState) -> Iterator[Step]:
         yield from steps if before.has_units or goal.as_services else independent(name, steps)
     if "router" in names and not _has_running_backup(before, now):
         yield from independent("backup", [Step(storage.discard_backup)])
+        if "router" in before.running:
+            yield Step(host.remove_dns_redirection)
     yield from independent("key", [Step(storage.restore_key)])
     yield from independent("config", [Step(storage.store_old_config, now.config)])
     yield from _restore_units(transaction, now)

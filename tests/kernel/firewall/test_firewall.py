@@ -16,7 +16,13 @@ from weave_cli.host.devices.bridge import read_exposed
 from weave_cli.host.firewall.facts import Exposure, FirewallFacts
 from weave_cli.host.firewall.gateway_isolation import ensure_isolation
 from weave_cli.host.firewall.iptables import DEFAULT, find_backend, list_rules
-from weave_cli.host.firewall.own_rules import apply_rules, ensure_rules, find_repairs, remove_rules
+from weave_cli.host.firewall.own_rules import (
+    apply_rules,
+    ensure_rules,
+    find_repairs,
+    remove_host_redirection,
+    remove_rules,
+)
 from weave_cli.host.firewall.rules import NAT, RAW
 from weave_cli.host.network import ensure_network
 from weave_cli.net.addresses import parse_cidr
@@ -91,6 +97,19 @@ def test_removal_leaves_other_rules_unchanged(host: Host, backend: str) -> None:
     for _ in range(2):
         call_in(host.namespace, remove_rules)
         assert call_in(host.namespace, lambda: list_rules(backend)) == before
+
+
+@pytest.mark.parametrize("backend", BACKENDS)
+def test_a_rollback_removes_only_the_redirection_of_the_hosts_queries(host: Host, backend: str) -> None:
+    add_docker_rules(host, backend)
+    address = "172.17.0.1"
+    facts = FirewallFacts(dns_address=address, uses_spare_dns_port=True, spare_dns_addresses=(address,))
+    call_in(host.namespace, lambda: ensure_rules(facts))
+    before = call_in(host.namespace, lambda: list_rules(backend, NAT))
+    others = [line for line in before if "WEAVE-DNS-OUT" not in line]
+    for _ in range(2):
+        call_in(host.namespace, remove_host_redirection)
+        assert call_in(host.namespace, lambda: list_rules(backend, NAT)) == others != before
 
 
 def test_removal_without_any_rules_creates_no_tables(host: Host) -> None:

@@ -87,8 +87,9 @@ _ROLLBACKS = {
         "weave weaveproxy",
         _BOTH,
         "weave:exited weave-staged weaveproxy weaveproxy-staged:created",
-        "remove weaveproxy-staged, remove weave-staged, discard_backup, restore_key, store_old_config,"
-        " stop weave, start router weave, wait router weave, report_rollback router, copy_volume",
+        "remove weaveproxy-staged, remove weave-staged, discard_backup, remove_dns_redirection,"
+        " restore_key, store_old_config, stop weave, start router weave, wait router weave,"
+        " report_rollback router, copy_volume",
     ),
     "was stopped": (
         "weave:exited",
@@ -107,16 +108,17 @@ _ROLLBACKS = {
         "weave",
         _INSTALL,
         "weave:exited weave-router.service",
-        "remove weave-router.service, discard_backup, restore_key, store_old_config, move_state,"
-        " remove_units, stop weave, start router weave, wait router weave, report_rollback router",
+        "remove weave-router.service, discard_backup, remove_dns_redirection, restore_key,"
+        " store_old_config, move_state, remove_units, stop weave, start router weave, wait router weave,"
+        " report_rollback router",
     ),
     "uninstall": (
         "weave-router.service",
         make_goal("router"),
         "weave-staged",
-        "remove weave-staged, discard_backup, restore_key, store_old_config, move_state, restore_units,"
-        " start router weave-router.service, wait router weave-router.service, report_rollback router,"
-        " remove_volume",
+        "remove weave-staged, discard_backup, remove_dns_redirection, restore_key, store_old_config,"
+        " move_state, restore_units, start router weave-router.service, wait router weave-router.service,"
+        " report_rollback router, remove_volume",
     ),
 }
 

@@ -169,6 +169,14 @@ def remove_rules() -> None:
         restore(backend, delete_unreadable_jumps(backend, table, listing, lines))
 
 
+def remove_host_redirection() -> None:
+    """Stop redirecting the host's own queries to the spare port of weaveDNS. Raises HostError."""
+    backend = find_backend()
+    chains = [chain for chain in removable_chains() if chain.name == "WEAVE-DNS-OUT"]
+    listing = list_rules(backend, NAT)
+    restore(backend, delete_unreadable_jumps(backend, NAT, listing, plan_removal(listing, chains, NAT)))
+
+
 def list_our_chains() -> list[str]:
     """Return the chains that `remove_rules` removes, as `table/name`."""
     chains = removable_chains()

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
+from weave_cli.base.errors import HostError
 from weave_cli.deploy.helper import recovery_job, resume_container
 from weave_cli.deploy.host_state import HostState
 from weave_cli.deploy.image.builder import remove_outdated_images
@@ -49,6 +52,12 @@ def hold_dns_socket(session: Session) -> None:
 
 def allow_bridge_traffic(session: Session) -> None:
     session.host.allow_bridge_traffic(session.reporter)
+
+
+def remove_dns_redirection(session: Session) -> None:
+    """Remove what a failed router has left. The old one may listen on port 53, and not know that chain."""
+    with suppress(HostError):  # the old router must start even without a working iptables
+        session.host.remove_dns_redirection()
 
 
 def restore_files(session: Session, state: HostState) -> None:
