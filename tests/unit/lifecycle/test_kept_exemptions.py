@@ -72,6 +72,17 @@ def test_tls_does_not_discard_a_ca(machine, command, order):
     assert find_ca(machine) == "/ca.pem"
 
 
+@pytest.mark.parametrize(
+    ("changes", "warns"),
+    [({}, True), ({"tlscacert": "/ca.pem"}, False), ({"listen": ("tcp://127.0.0.1:12375",)}, False)],
+)
+def test_an_upgrade_names_a_port_that_tls_leaves_open(machine, changes, warns):
+    machine.launch(**_PORT, **_PAIR, tls=True)
+    machine.make_outdated()
+    machine.relaunch(**changes)
+    assert ("any client that can reach tcp://0.0.0.0:12375" in machine.notices) == warns
+
+
 def test_no_switch_discards_a_ca(machine, dockerd):
     machine.launch("proxy", **_PORT, **_PAIR, tlscacert="/docker-ca.pem")
     for dockerd.config in (_PLAIN, _VERIFYING, _VERIFYING._replace(verifies=False), None):

@@ -46,11 +46,23 @@ def resolve_proxy(client: Docker, values: Values, settings: Settings, reporter: 
     if all(listener.path for listener in listeners):  # the certificates stay, to protect a later port
         return {**values, "-H": [*map(str, listeners)]}
     files = choose_tls(options, settings)
+    if options.tls and "tlscacert" not in files:
+        _warn_if_open(listeners, reporter)
     return {
         **{name: value for name, value in values.items() if name[2:] not in CERTIFICATE_FILES},
         **{f"--{option}": path for option, path in files.items()},
         "-H": [*map(str, listeners)],
     }
+
+
+def _warn_if_open(listeners: Sequence[ListenAddress], reporter: Reporter) -> None:
+    """Warn about --tls without a CA, which may be intended. 0.11.0 stored the same after dropping a CA."""
+    if exposed := [each for each in listeners if each.path is None and not is_loopback(each.address)]:
+        reporter.notice(
+            "WARNING: the proxy has --tls but no CA, so any client that can reach"
+            f" {' or '.join(map(str, exposed))} has root access to this host.\n"
+            "To require client certificates, run 'weave relaunch --tlscacert FILE'."
+        )
 
 
 def list_proxy_ports(options: LaunchOptions) -> Iterator[NeededPort]:
