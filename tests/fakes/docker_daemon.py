@@ -346,7 +346,8 @@ class DockerDaemon(FakeEngine):
             "link": None,
         }
         try:
-            interface = {"Address": cidr, "AddressIPv6": "", "MacAddress": ""}
+            cidr6 = f"fd00::{address}/64" if row.get("EnableIPv6") else ""
+            interface = {"Address": cidr, "AddressIPv6": cidr6, "MacAddress": ""}
             request = {**ids, "Interface": interface, "Options": settings.get("DriverOpts") or {}}
             reply = await self._call(driver, "NetworkDriver.CreateEndpoint", request)
         except RefusedError:

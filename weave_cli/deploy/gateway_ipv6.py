@@ -12,8 +12,10 @@ from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, LABEL, PLUGIN_DRIVERS
 from weave_cli.deploy.gateway_isolator import should_isolate
 from weave_cli.deploy.new_gateway import create_new_gateway
 from weave_cli.engine import lookup, networks
-from weave_cli.engine.api_types import NetworkDetails
+from weave_cli.engine.api_types import NetworkDetails, NetworkRow
+from weave_cli.engine.attachments import list_attachments
 from weave_cli.engine.connection.client import Docker, read_engine_facts
+from weave_cli.engine.docker_network import decode_network
 from weave_cli.engine.gateway_network import copy_gateway, inspect_gateway, recreate_gateway
 from weave_cli.engine.gateway_settings import REPLACED_LABEL, Creator, HostSettings, find_creator
 from weave_cli.host.firewall.docker_rules import has_docker_rules
@@ -25,9 +27,20 @@ from weave_cli.host.system.sysctls import has_ipv6_default_route, list_autoconfi
 def lacks_ipv6(client: Docker) -> bool:
     """Return whether a weave network that is not internal has IPv6, but the bridge does not."""
     rows = lookup.list_network_rows(client)
-    with_ipv6 = [row for row in rows if row.get("EnableIPv6") and not row.get("Internal")]
-    has_bridge = any(row["Name"] == DOCKER_GATEWAY_BRIDGE for row in with_ipv6)
-    return not has_bridge and any(row["Driver"] in PLUGIN_DRIVERS for row in with_ipv6)
+    has_bridge = any(row["Name"] == DOCKER_GATEWAY_BRIDGE and row.get("EnableIPv6") for row in rows)
+    return not has_bridge and any(map(_asks_for_ipv6, rows))
+
+
+def has_ipv6_containers(client: Docker) -> bool:
+    """Return whether a container of this host, running or not, is on such a network."""
+    rows = lookup.list_network_rows(client)
+    names = {row["Name"] for row in rows if _asks_for_ipv6(row)}
+    attachments = list_attachments(client, list(map(decode_network, rows)), names)
+    return any(attachment.network in names for attachment in attachments)
+
+
+def _asks_for_ipv6(row: NetworkRow) -> bool:
+    return row["Driver"] in PLUGIN_DRIVERS and bool(row.get("EnableIPv6")) and not row.get("Internal")
 
 
 def needs_ipv6(client: Docker) -> bool:

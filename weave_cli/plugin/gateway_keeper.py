@@ -2,7 +2,7 @@
 
 Right after `Join`, Docker connects the container to that bridge, and creates it without those settings if it
 is missing. So `CreateEndpoint`, which precedes `Join`, waits until the bridge exists, and until an outdated
-one that is unused was replaced. A bridge is also outdated if it can safely get the IPv6 that a network needs.
+one that is unused was replaced. One is also outdated if it can safely get the IPv6 that a container needs.
 
 Docker serves no API while it starts. If the bridge is then missing or recorded as outdated, `CreateEndpoint`
 fails, and the plugin starts the container later. Without a record of the bridge, its ports are isolated as a
@@ -24,7 +24,13 @@ from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import DockerError, HostError, StoreError, WeaveError
 from weave_cli.base.json_values import Json
 from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, PLUGIN_DRIVERS
-from weave_cli.deploy.gateway_ipv6 import add_ipv6, is_host_ready, lacks_ipv6, may_add_unattended
+from weave_cli.deploy.gateway_ipv6 import (
+    add_ipv6,
+    has_ipv6_containers,
+    is_host_ready,
+    lacks_ipv6,
+    may_add_unattended,
+)
 from weave_cli.deploy.gateway_isolator import should_isolate
 from weave_cli.deploy.new_gateway import create_new_gateway, leave_mesh_subnets, list_subnets, overlaps
 from weave_cli.engine import gateway_network
@@ -155,8 +161,10 @@ class GatewayKeeper:
             self._wake.clear()
             await self._check(may_change=False)
 
-    async def prepare(self, cidr: str) -> None:
+    async def prepare(self, cidr: str, *, has_ipv6: bool) -> None:
         """Return when a container with this address may join the bridge. Raises WeaveError if it may not."""
+        if has_ipv6 and self._verified and self._verified.is_ready_for_ipv6:
+            self._verified = None  # it may be this host's first container with IPv6
         await self._wait_for_bridge({IPv4Network(cidr, strict=False)} if cidr else set())
         if self._record.is_isolated_by_weave:
             await self._isolate()
@@ -263,8 +271,12 @@ class GatewayKeeper:
             )
 
     async def _is_ipv6_due(self) -> bool:
-        self._lacks_ipv6 = await self._docker.call(lacks_ipv6)
-        return self._lacks_ipv6 and not self._has_ipv6_failed and await self._docker.call(may_add_unattended)
+        """Any host can create a network, so that alone must not change this host's published ports."""
+        call = self._docker.call
+        self._lacks_ipv6 = await call(lacks_ipv6)
+        if not self._lacks_ipv6 or self._has_ipv6_failed:
+            return False
+        return await call(may_add_unattended) and await call(has_ipv6_containers)
 
     async def _add_ipv6(self, settings: HostSettings) -> None:
         self._is_changing = True

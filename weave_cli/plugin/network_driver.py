@@ -169,7 +169,8 @@ class NetworkDriver:
     async def _prepare_gateway(self, request: CreateEndpointRequest) -> None:
         config = self.journal.find_network(request.network_id)
         if config is None or not config.is_internal:
-            await self.gateway.prepare("" if request.address is None else request.cidr)
+            cidr = "" if request.address is None else request.cidr
+            await self.gateway.prepare(cidr, has_ipv6=bool(request.address6))
 
     async def delete_endpoint(self, body: Mapping[str, Any]) -> Reply:
         endpoint_id = protocol.read_endpoint_id(body)

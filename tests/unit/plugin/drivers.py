@@ -112,7 +112,7 @@ async def running_drivers(
     *,
     grace_s: float = 0,
     limit_s: float = 10,
-    prepare_gateway: Callable[[str], Awaitable[None]] = lambda _: asyncio.sleep(0),
+    prepare_gateway: Callable[..., Awaitable[None]] = lambda *_, **__: asyncio.sleep(0),
 ) -> AsyncIterator[Host]:
     """limit_s: the allocation timeout. grace_s: the plugin's startup grace period."""
     links, docker, starts = FakeVethPairs(), FakeDocker(FakeEngine()), FakeStarts()

@@ -42,7 +42,7 @@ def test_containers_wait_for_a_missing_or_outdated_bridge(tmp_path, monkeypatch,
     async def start_containers(keeper):
         for _ in range(3):
             with nullcontext() if may_start else pytest.raises(WeaveError, match=STARTS_LATER):
-                await keeper.prepare("10.32.0.1/12")
+                await keeper.prepare("10.32.0.1/12", has_ipv6=False)
 
     with closing(Journal(str(tmp_path / "plugin.db"))) as journal:
         journal.save_fact("gateway bridge", json.dumps(record))
@@ -66,5 +66,9 @@ def test_no_container_joins_before_the_isolation(
         if record is not None:
             journal.save_fact("gateway bridge", json.dumps(record))
         with pytest.raises(HostError) if record and kernel_refuses else nullcontext():
-            asyncio.run(gateway_keeper.GatewayKeeper(StartingDocker(), journal).prepare("10.32.0.1/12"))
+            asyncio.run(
+                gateway_keeper.GatewayKeeper(StartingDocker(), journal).prepare(
+                    "10.32.0.1/12", has_ipv6=False
+                )
+            )
     assert ensure.called == isolates

@@ -32,7 +32,7 @@ async def test_multicast_route_depends_on_the_network_option(tmp_path: Path) -> 
 async def test_an_endpoint_waits_for_the_gateway_bridge_and_fails_with_it(tmp_path: Path) -> None:
     """Otherwise Docker would create `docker_gwbridge` with its own settings, which isolate less."""
 
-    async def prepare_gateway(_: str) -> None:
+    async def prepare_gateway(_: str, *, has_ipv6: bool) -> None:
         await asyncio.sleep(0)
         raise HostError("cannot prepare the gateway")
 

@@ -56,7 +56,10 @@ def has_ipv6(host):
 
 
 def restart(host):
+    """Start a container on the network with IPv6 while no other one uses the bridge."""
     host.docker.stop("web")
+    host.docker.run("smtp", "mail")
+    host.docker.remove("smtp")
     host.docker.start("web")
 
 
@@ -68,7 +71,7 @@ def test_the_bridge_gets_ipv6_once_it_is_unused_and_the_host_has_ipv6(host, capl
     restart(host)
     assert not has_ipv6(host)
     host.kernel.ipv6_addresses.append("2001:db8::1")
-    host.docker.run("other")
+    host.docker.run("other", "mail")
     assert not has_ipv6(host)
     assert f"{GATEWAY} lacks settings of this host" in caplog.text, "the next boot replaces it"
     host.docker.stop("other")
@@ -101,6 +104,19 @@ def test_the_bridge_gets_no_ipv6_while_that_could_do_harm(host, monkeypatch):
             assert not has_ipv6(host), name
     host.docker.remove_network("mail")
     add_ipv6_network(host)
+    restart(host)
+    assert has_ipv6(host)
+
+
+def test_a_network_without_containers_on_this_host_leaves_the_bridge_alone(host, caplog):
+    host.kernel.ipv6_addresses.append("2001:db8::1")
+    host.launch()
+    add_ipv6_network(host)
+    host.docker.run("web")
+    host.docker.stop("web")
+    host.docker.start("web")
+    assert not has_ipv6(host)
+    assert f"{GATEWAY} lacks settings of this host" not in caplog.text, "a boot leaves it alone too"
     restart(host)
     assert has_ipv6(host)
 
