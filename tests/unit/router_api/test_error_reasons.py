@@ -107,7 +107,7 @@ async def test_router_sends_the_allocator_state(tmp_path: Path) -> None:
     router = ApiRouter(tmp_path / "weave.db")
     subnet = parse_cidr("10.32.0.0/30")
     async with running(router), AsyncRouterClient(f"127.0.0.1:{router.server.port}") as client:
-        assert await client.get_allocator_status() == (AllocatorState.UNAVAILABLE, "idle", {})
+        assert await client.get_allocator_status() == (AllocatorState.UNAVAILABLE, "idle", {}, False)
         for _ in range(2):
             await client.allocate(subnet)
         assert (await client.get_allocator_status()).state is AllocatorState.READY

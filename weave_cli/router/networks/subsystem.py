@@ -219,9 +219,10 @@ async def report_free_blocks(
 
     pools: Docker's address pools. subnets: those of the shared networks.
     """
-    blocks = () if whole is None else list_blocks(whole)
+    if whole is None:
+        return {"freeBlocks": []}
     routes = [route for route, _device in await asyncio.to_thread(list_routes)]
-    free = [block for block in blocks if not overlaps_any(block, routes)]
+    free = [block for block in list_blocks(whole) if not overlaps_any(block, routes)]
     # VPNs keep their routes in other tables. A route into a shared network leads to an exposed host.
     routed = await asyncio.to_thread(list_routed, [PREFERRED_RANGE])
     foreign = [route for route in routed if not any(subnet.covers(route) for subnet in subnets)]

@@ -131,6 +131,7 @@ _SAMPLES = [
     Sample("daemons.host-address", _router(MissingAddress="192.0.2.1")),
     Sample("names.copy", _router(NameConflicts=[_HOST2 | {"Original": "10.0.0.2", "Copy": "10.0.0.3"}])),
     Sample("daemons.revoked", _router(IsAdmitted=False)),
+    Sample("daemons.dns", _report(DNS={"Entries": [], "Error": "the port is in use by dnsmasq"})),
     Sample("daemons.storage", _report(Storage={"File": "db", "Disk": "vda", "FreeBytes": 0, "Error": ""})),
     *(
         Sample(_DEVICES[code][0], _report(DeviceProblems=[{"Device": "x", "Code": code}]), _DEVICES[code][1])

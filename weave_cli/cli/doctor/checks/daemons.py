@@ -93,6 +93,13 @@ def check_daemons(context: CheckContext) -> Iterator[Finding]:
         yield from _check_progress(context, context.report)
         yield from check_reserves(context.report)
         yield check_storage(context.report.get("Storage"))
+        if "DNS" in context.report and (dns_error := context.report["DNS"].get("Error")):
+            yield failure(
+                "daemons.dns",
+                dns_error,
+                why="containers cannot resolve weave's names",
+                fix=advise("Remove the cause. The router tries again every 2 s."),
+            )
         yield from check_tasks(context)
 
 
