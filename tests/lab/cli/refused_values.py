@@ -45,6 +45,8 @@ REFUSED: Final = {
     "network wait": {"other": "no such shared network"},
     "place": {"web": "no Compose file"},
     "discovery enable": {"other": "not a weave network", "shop --label-prefix ''": "prefix"},
+    "discovery share": {"homepage. ''": "prefix", "homepage.": "--only-networks"},
+    "discovery unshare": {"traefik.": "--only-networks"},
     "expose": {
         "10.2.1.1/24 $GATE/24 $BOX/12 -h other.weave.local": "already",
         "-h $UNSET --without-masquerade": "-h needs a value",
