@@ -87,7 +87,11 @@ def test_containers_with_two_networks_return_if_they_were_started_too_early_afte
     host.run("docker start weave")
     running = "docker ps --filter network=weave --format '{{.Names}}' | sort"
     until(lambda: host.run(running).split() == ["both", "mixed"], 60, "they run again")
-    until(lambda: host.run("docker exec both ip -o -4 address").count("inet 10.") == 2, 30, "it is on both")
+    until(
+        lambda: host.run("docker exec both ip -o -4 address | grep -c ethwe; true") == "2",
+        30,
+        "it is on both",
+    )
     until(lambda: host.run("docker ps -q --filter name=moved"), 60, "it runs although it has left `works`")
 
 

@@ -105,6 +105,6 @@ def test_a_container_in_a_restart_loop_returns_after_a_prune(host):
     run(host, "weave launch --proxy=false && weave network create works")
     start_failing(host, "works")
     assert "weave" in host.run("docker system prune -f").split()
-    count = "docker exec app ip -o -4 address | grep -c 'inet 10\\.'"
+    count = "docker exec app ip -o -4 address | grep -c ethwe"
     until(lambda: host.sh(count).stdout.strip() == "2", 90, "the container runs on both networks")
     assert "api" in host.run("docker inspect -f '{{.NetworkSettings.Networks.weave.Aliases}}' app")
