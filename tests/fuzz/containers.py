@@ -20,7 +20,7 @@ _FIRST = Update(Stamp(2, 1), 0, {"db": make_record("db", "10.32.0.2 fd00::2", "s
 
 
 def seeds() -> list[bytes]:
-    later = Update(Stamp(2, 3), 1, {"db": None, "api": make_record("api")}, _SERVICES)
+    later = Update(Stamp(2, 3), 1, {"db": None, "api": make_record("api")}, _SERVICES, frozenset({"db"}))
     messages = [message.encode(0) for message in (_FIRST, later, Digest({_THEM: Stamp(2, 5)}))]
     return with_choice([*messages, RecordRequest(Stamp(1, 1)).encode()], 3)
 

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
+from weave_cli.attach.records import list_connected
 from weave_cli.attach.registrar.dns_names import DnsName, make_names
 from weave_cli.attach.registrar.registrar import Registrar
 from weave_cli.attach.registrar.router_monitor import RouterMonitor
@@ -32,6 +33,7 @@ from weave_cli.net.addresses import Cidr, Cidr6, is_address6, list_unused, parse
 from weave_cli.net.ipv6 import list_derived_addresses
 from weave_cli.net.networks import is_host_only, list_uncoordinated_subnets
 from weave_cli.plugin.compose_services import list_services
+from weave_cli.plugin.connected_containers import ConnectedContainers
 from weave_cli.plugin.journal import Journal
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.compose_services import ComposeService, put_compose_services
@@ -80,6 +82,7 @@ class PluginRegistrar(Registrar):
         super().__init__(docker, router, monitor)
         self._journal = journal
         self._drivers = drivers
+        self._connected = ConnectedContainers(docker, router, monitor, self._queue)
         self._networks: dict[str, LocalSubnets] = {}
         self._owned: Mapping[str, Sequence[Cidr]] | None = None
         """Addresses by container; cached during a full comparison."""
@@ -111,6 +114,7 @@ class PluginRegistrar(Registrar):
         await super()._compare_all()
         self._services = None
         await self._publish_services()
+        await self._connected.publish()
 
     async def _publish_services(self) -> None:
         self._are_services_due = False
@@ -124,6 +128,7 @@ class PluginRegistrar(Registrar):
                 self._services = services
 
     async def _handle(self, event: Event) -> None:
+        self._connected.on_event(event)
         are_expired = asyncio.get_running_loop().time() > self._services_expire_at
         if (self._may_change_services(event) or are_expired) and not self._are_services_due:
             self._are_services_due = True
@@ -166,6 +171,8 @@ class PluginRegistrar(Registrar):
     ) -> None:
         self._owned = None
         await super()._update_names(inspection, old_name=old_name, adds_all=adds_all)
+        if (container := inspection.result()) and not list_connected(container):
+            self._connected.note_departure(container.id)
 
     async def _select(self, running: Mapping[str, RunningContainer]) -> Collection[str]:
         self._networks = await self._docker.call(list_scopes, self._drivers)

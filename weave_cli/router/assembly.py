@@ -309,6 +309,7 @@ class Router:
         self._peers.settle()
         if self._dns and self._allocator:
             self._dns.services.drop_removed_hosts(self._allocator.ring.owners)
+            self._dns.records.release_removed_hosts(self._allocator.ring.owners)
         try:
             self._context.store.commit()
         except StoreError:

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.router_api import responses
-from weave_cli.router_api.container_records import ContainerRecord, format_record, parse_record
+from weave_cli.router_api.container_records import ContainerRecord, format_record, parse_record, shorten_id
 from weave_cli.router_api.discovery import ContainerDetails, DiscoveryStatus, format_details
 from weave_cli.router_api.endpoints import JSON_TYPE, Call, Form, make_path
 from weave_cli.router_api.responses import Response
@@ -27,6 +27,12 @@ def put_container(record: ContainerRecord, details: ContainerDetails | None = No
 def remove_container(container: str) -> Call[None]:
     """Remove the record of a container on this host. Idempotent."""
     return Call(method="DELETE", path=make_path("container", container), read=responses.check_present)
+
+
+def put_connected_containers(containers: Iterable[str]) -> Call[None]:
+    """State which containers of this host are on weave's networks, including stopped ones."""
+    form = (("ids", json.dumps(sorted(map(shorten_id, containers)))),)
+    return Call(method="PUT", path="/connected-containers", form=form, read=responses.check_present)
 
 
 def list_containers(*, with_former: bool = False) -> Call[list[ContainerRecord]]:

@@ -19,6 +19,9 @@ MAX_ENDPOINTS: Final = 64
 #: These limits apply to each endpoint.
 MAX_ADDRESSES: Final = 32
 MAX_NAMES: Final = 256
+#: Limits the list of a host's containers, running or not.
+MAX_LISTED_CONTAINERS: Final = 1 << 15
+_SHORT_ID_LENGTH: Final = 12
 
 
 class Health(StrEnum):
@@ -110,6 +113,19 @@ class ContainerData(TypedDict):
     Health: str
     Stopping: NotRequired[bool]
     Endpoints: list[EndpointData]
+
+
+def shorten_id(container_id: str) -> str:
+    return container_id[:_SHORT_ID_LENGTH]
+
+
+def parse_short_ids(data: object) -> frozenset[str]:
+    """Validate the decoded JSON of a list of a host's containers. Raises UsageError."""
+    try:
+        items = Json(data).elements(max_items=MAX_LISTED_CONTAINERS)
+        return frozenset(item.text(max_length=_SHORT_ID_LENGTH) for item in items)
+    except JsonError as error:
+        raise UsageError(f"invalid list of containers: {error}") from None
 
 
 def list_scoped_names(names: Iterable[str], network: str) -> set[str]:

@@ -125,6 +125,10 @@ class NameRecordService:
         self._containers.put_services(services, self._clock())
         self._pump()
 
+    def put_connected(self, containers: frozenset[str]) -> None:
+        self._containers.put_connected(containers, self._clock())
+        self._pump()
+
     def list_containers(self, *, with_former: bool) -> Sequence[ContainerRecord]:
         """The records of this host."""
         return self._containers.list_own(with_former=with_former)

@@ -18,7 +18,7 @@ from weave_cli.router.discovery.subsystem import DiscoverySubsystem
 from weave_cli.router.dns.service import NameRecordService
 from weave_cli.router.http.parameters import accepts_json, read_flag, read_form, text_response
 from weave_cli.router_api.compose_services import parse_services
-from weave_cli.router_api.container_records import format_record, parse_record
+from weave_cli.router_api.container_records import format_record, parse_record, parse_short_ids
 from weave_cli.router_api.discovery import parse_details
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 
@@ -44,6 +44,7 @@ class NameRoutes:
             web.put("/container/{container}", self.put_container),
             web.delete("/container/{container}", self.remove_container),
             web.put("/compose-services", self.put_services),
+            web.put("/connected-containers", self.put_connected),
         ]
 
     async def domain(self, _request: web.Request) -> web.Response:
@@ -139,6 +140,11 @@ class NameRoutes:
     async def remove_container(self, request: web.Request) -> web.Response:
         self._names.remove_container(request.match_info["container"])
         self._discovery.remove_container(request.match_info["container"])
+        return web.Response(status=204)
+
+    async def put_connected(self, request: web.Request) -> web.Response:
+        """State the short IDs of this host's containers on weave's networks, including stopped ones."""
+        self._names.put_connected(parse_short_ids(_read_json(await read_form(request), "ids")))
         return web.Response(status=204)
 
     async def put_services(self, request: web.Request) -> web.Response:

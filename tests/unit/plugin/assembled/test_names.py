@@ -137,3 +137,33 @@ def test_a_service_ends_before_a_successor_can_start(host):
     host.docker.remove("db")
     host.wait(0.1)
     assert host.report()["DNS"]["Services"] == []
+
+
+@pytest.mark.parametrize("end", ["remove", "remove unnoticed", "disconnect", "rename"])
+def test_name_is_reserved_only_while_a_container_has_it(host, end):
+    def is_reserved():
+        host.wait(60)
+        return bool(host.router_host.router._dns.records.table.stopped.find_networks("pihole"))
+
+    host.launch()
+    host.wait(15)  # for the comparisons that follow a launch
+    for name in ("pihole", "other"):
+        host.docker.run(name)
+    host.wait(3)
+    host.docker.stop("pihole")
+    host.docker.remove("other")
+    assert is_reserved()
+    if end == "remove":
+        host.docker.remove("pihole")
+    elif end == "remove unnoticed":
+        host.plugin.stop()
+        host.docker.remove("pihole")
+        host.start_plugin()
+    else:
+        host.docker.start("pihole")
+        host.wait(3)
+        if end == "disconnect":
+            host.docker.disconnect("weave", "pihole")
+        else:
+            host.docker.call("POST", "/containers/pihole/rename?name=former")
+    assert not is_reserved()

@@ -14,7 +14,14 @@ from weave_cli.base.names import PeerName
 from weave_cli.router.mesh.gossip import GossipData
 from weave_cli.router.mesh.peers import MAX_PEERS, MAX_VERSION
 from weave_cli.router_api.compose_services import ComposeService, format_services, parse_services
-from weave_cli.router_api.container_records import ContainerRecord, format_record, parse_record
+from weave_cli.router_api.container_records import (
+    MAX_LISTED_CONTAINERS,
+    ContainerRecord,
+    format_record,
+    parse_record,
+    parse_short_ids,
+    shorten_id,
+)
 
 CHANNEL: Final = "containers"
 
@@ -46,13 +53,19 @@ class Update(GossipData):
     """The changed records by container ID; None for a removal."""
     services: frozenset[ComposeService] | None = None
     """All of the sender's Compose services. Only the response to a request has them."""
+    stopped: frozenset[str] | None = None
+    """The short IDs of all of the sender's stopped containers; None if this update does not state them."""
 
     def merge(self, other: Update) -> Update:
         if other.stamp.uid != self.stamp.uid or not self.since <= other.since <= self.stamp.version:
             return other
         if other.stamp.version <= self.stamp.version:
             return self
-        merged = Update(other.stamp, self.since, {**self.changes, **other.changes})
+        stopped = other.stopped
+        if stopped is None and self.stopped is not None:
+            removed = (container for container, record in other.changes.items() if record is None)
+            stopped = self.stopped.union(map(shorten_id, removed))
+        merged = Update(other.stamp, self.since, {**self.changes, **other.changes}, stopped=stopped)
         return merged if len(merged.changes) <= MAX_CHANGES else other
 
     def split(self) -> Sequence[Update]:
@@ -69,6 +82,9 @@ class Update(GossipData):
     @cached_property
     def _encoded(self) -> bytes:
         services = {} if self.services is None else {"services": format_services(self.services)}
+        # Without a list, receivers keep all names. An incomplete one would release those of the rest.
+        is_listed = self.stopped is not None and len(self.stopped) <= MAX_LISTED_CONTAINERS
+        stopped = {"stopped": sorted(self.stopped or ())} if is_listed else {}
         return encode_compact(
             {
                 "stamp": _encode_stamp(self.stamp),
@@ -76,6 +92,7 @@ class Update(GossipData):
                 "put": [format_record(record) for record in self.changes.values() if record is not None],
                 "removed": [container for container, record in self.changes.items() if record is None],
                 **services,
+                **stopped,
             }
         )
 
@@ -154,11 +171,12 @@ def _decode_update(message: Json) -> Update:
         records = [shared_part(parse_record(row.raw)) for row in put]
         listed = message.get("services")
         services = None if listed.is_null else shared_services(parse_services(listed.raw))
+        stopped = None if message.get("stopped").is_null else parse_short_ids(message["stopped"].raw)
     except JsonError as error:
         raise _malformed("invalid update") from error
     except UsageError as error:
         raise _malformed("invalid record") from error
-    return Update(stamp, since, {**removals, **{record.id: record for record in records}}, services)
+    return Update(stamp, since, {**removals, **{record.id: record for record in records}}, services, stopped)
 
 
 def _encode_stamp(stamp: Stamp) -> list[int]:

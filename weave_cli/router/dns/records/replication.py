@@ -7,7 +7,7 @@ of them. As records never come from a third party, no tombstones are needed.
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from itertools import islice
 from typing import Final, NamedTuple, Protocol
 
@@ -30,7 +30,7 @@ from weave_cli.router.dns.registry.previous_names import RECOVERY_S
 from weave_cli.router.dns.registry.registry import REPEAT_AFTER_S
 from weave_cli.router.mesh.gossip import Gossiper
 from weave_cli.router_api.compose_services import ComposeService
-from weave_cli.router_api.container_records import ContainerRecord
+from weave_cli.router_api.container_records import ContainerRecord, shorten_id
 
 _log = logging.getLogger(__name__)
 
@@ -91,6 +91,8 @@ class RecordReplicator(Gossiper):
         self._expiries: dict[PeerName, _Expiry] = {}
         #: The last records of hosts that have left the mesh, oldest first. They are reported, never served.
         self._departed: dict[PeerName, list[StoredRecord]] = {}
+        #: The last list of stopped containers from each host's running router, including this one.
+        self._stopped: dict[PeerName, frozenset[str]] = {}
         self._step_at = 0.0
         self._repeat_at: float | None = None
 
@@ -122,6 +124,28 @@ class RecordReplicator(Gossiper):
             # Only a snapshot carries the services. A bare stamp makes each host request one.
             self._advance(now)
             self.channel.broadcast(self._make_confirmation())
+
+    def put_connected(self, containers: frozenset[str], now: float) -> None:
+        """State the short IDs of this host's containers on weave's networks, including stopped ones."""
+        stopped = containers - self._list_running()
+        if stopped != self._list_stopped():
+            self._put_stopped(self._us, stopped)
+            since = self._stamp.version
+            self._advance(now)
+            self.channel.broadcast(Update(self._stamp, since, {}, stopped=stopped))
+
+    def _list_running(self) -> set[str]:
+        return {shorten_id(record.id) for record in self.list_own()}
+
+    def _list_stopped(self) -> frozenset[str] | None:
+        """The last list with the changes since then; None until the plugin has put one."""
+        if (listed := self._stopped.get(self._us)) is None:
+            return None
+        return listed.union(self.table.stopped.list_kept(self._us)) - self._list_running()
+
+    def _put_stopped(self, origin: PeerName, stopped: frozenset[str]) -> None:
+        self._stopped[origin] = stopped
+        self.table.stopped.keep_only(origin, stopped)
 
     def _list_shared_services(self) -> frozenset[ComposeService]:
         return shared_services(self.table.services.by_host.get(self._us, ()))
@@ -166,8 +190,19 @@ class RecordReplicator(Gossiper):
     def _retire(self, origin: PeerName, now: float) -> None:
         """Handle a host that left or restarted. Its containers may still be running."""
         stamp = self._stamps.pop(origin)
+        self._stopped.pop(origin, None)
         records = [stored.record for stored in self.table.records_of(origin).values()]
         self.restore([FormerRecords(origin, stamp.uid, records)], now)
+
+    def release_removed_hosts(self, list_owners: Callable[[], Collection[PeerName]]) -> None:
+        """Release the names of absent hosts that own no addresses, as after `weave reset` or `weave rmpeer`.
+
+        list_owners: returns the owners of addresses; none while the ring is unknown.
+        """
+        absent = {origin for origin in self.table.stopped.hosts if not self._topology.uid_of(origin)}
+        if absent and (owners := list_owners()):
+            for origin in absent.difference(owners):
+                self.table.stopped.keep_only(origin, frozenset())
 
     def list_former(self) -> list[StoredRecord]:
         """The records that their hosts have not confirmed since they left or restarted."""
@@ -218,7 +253,8 @@ class RecordReplicator(Gossiper):
     def _get_snapshot(self) -> Update:
         if self._snapshot is None:
             records = {record.id: shared_part(record) for record in self.list_own()}
-            self._snapshot = Update(self._stamp, 0, records, self._list_shared_services())
+            services = self._list_shared_services()
+            self._snapshot = Update(self._stamp, 0, records, services, self._list_stopped())
         return self._snapshot
 
     def _is_current(self, origin: PeerName, stamp: Stamp) -> bool:
@@ -246,6 +282,8 @@ class RecordReplicator(Gossiper):
             self._store(origin, update.changes)
             if update.services is not None:
                 self.table.put_services(origin, update.services)
+            if update.stopped is not None:
+                self._put_stopped(origin, update.stopped)
             self._stamps[origin] = update.stamp
             # A late update does not end a request: it may be for a later version.
             if update.since == 0 or update.since == update.stamp.version:
@@ -286,6 +324,8 @@ class RecordReplicator(Gossiper):
             times.append(max(self._step_at, min(request.at for request in self._requests.values())))
         if self._repeat_at is not None:
             times.append(self._repeat_at)
+        if (release_at := self.table.stopped.next_wake()) is not None:
+            times.append(release_at)
         return min(times, default=None)
 
     def on_wake(self, now: float) -> None:
@@ -300,9 +340,17 @@ class RecordReplicator(Gossiper):
             self.channel.broadcast(self._make_confirmation())
         for origin in [origin for origin, expiry in self._expiries.items() if now >= expiry.at]:
             del self._expiries[origin]
-            for container, stored in list(self.table.records_of(origin).items()):
-                if stored.is_former:
-                    self.table.remove(origin, container)
+            self._remove_former(origin)
+        if self.table.stopped.on_wake(now):
+            self.table.generation += 1
+
+    def _remove_former(self, origin: PeerName) -> None:
+        stopped = self._stopped.get(origin)
+        for container, stored in list(self.table.records_of(origin).items()):
+            if stored.is_former:
+                self.table.remove(origin, container)
+                if stopped is not None and shorten_id(container) not in stopped:
+                    self.table.stopped.release(origin, container)  # it was removed while its router was down
 
     def _follow_topology(self, now: float) -> None:
         """Retire the records of routers that are gone, and request those of new ones."""

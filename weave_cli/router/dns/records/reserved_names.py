@@ -32,8 +32,9 @@ def list_reservations(records: RecordTable, name: str) -> Iterator[tuple[str, st
         # Until a container runs on a network, only a service's network ID has its name.
         is_network = not network or records.has_network(network)
         if is_network or records.services.has_name(short_name):
-            linked = {member.endpoint.network_id for member in records.find_link(short_name)}
+            members = (*records.find_name(short_name), *records.find_link(short_name))
+            networks = {member.endpoint.network_id for member in members}
             listed = records.services.find_networks(short_name)
-            for network_id in records.find_networks(short_name) | listed | linked:
+            for network_id in networks | listed | records.stopped.find_networks(short_name):
                 if is_network or network_id.lower().endswith(f":{network}"):
                     yield network_id, network

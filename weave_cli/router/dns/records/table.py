@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 
 from weave_cli.base.names import PeerName
 from weave_cli.router.dns.records.services import NameUse, ServiceTable
+from weave_cli.router.dns.records.stopped_names import ScopedName, StoppedNames
 from weave_cli.router.dns.registry.entries import fold_name
 from weave_cli.router_api.compose_services import ComposeService
 from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord
@@ -84,6 +85,7 @@ class RecordTable:
         #: Called after each change while an address is in more than one record.
         self.on_repeated: list[Callable[[], None]] = []
         self.services = ServiceTable()
+        self.stopped = StoppedNames()
         self._list_inherited_interfaces: Callable[[], Iterable[str]] = tuple
         self._list_domain_uses: Callable[[str], Iterable[NameUse]] = lambda _: ()
         self._records: dict[PeerName, dict[str, StoredRecord]] = {}
@@ -183,6 +185,10 @@ class RecordTable:
     def _reindex(self, old: StoredRecord | None, new: StoredRecord | None) -> None:
         if old is not None:
             self._remember(old.record)
+            if (lost := _list_names(old) - _list_names(new)) or new is None:
+                self.stopped.add(old.origin, old.record.id, lost)
+        if new is not None:
+            self.stopped.release(new.origin, new.record.id)
         for index in (self._by_name, self._by_address, self._by_interface, self._by_link):
             index.replace(old, new)
         for stored, sign in ((new, 1), (old, -1)):
@@ -211,6 +217,11 @@ class RecordTable:
         self._networks[network] += change
         if not self._networks[network]:
             del self._networks[network]
+
+
+def _list_names(stored: StoredRecord | None) -> set[ScopedName]:
+    endpoints = stored.record.endpoints if stored else ()
+    return {(fold_relative(name), endpoint.network_id) for endpoint in endpoints for name in endpoint.names}
 
 
 def fold_relative(name: str) -> str:
