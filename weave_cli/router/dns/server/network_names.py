@@ -43,9 +43,9 @@ class AuthoritativeResponder(DnsResponder):
     """Refuses the queries that only an upstream server could answer."""
 
     def prepare(
-        self, packet: bytes, *, over_udp: bool, find_client: Callable[[], Client]
+        self, packet: bytes, *, over_udp: bool, find_client: Callable[[], Client], is_denied: bool = False
     ) -> PreparedResponses | Unanswered:
-        prepared = super().prepare(packet, over_udp=over_udp, find_client=find_client)
+        prepared = super().prepare(packet, over_udp=over_udp, find_client=find_client, is_denied=is_denied)
         if prepared is not Unanswered.ASK_UPSTREAM:
             return prepared
         body = refuse_recursion(packet, prepared)[2:]

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
@@ -67,6 +68,8 @@ _OUR_LIMIT: Final = 1232
 _DO: Final = 0x8000
 
 _OPT: Final = struct.Struct("!BHHBBHH")
+_OPTION: Final = struct.Struct("!HH")  # code, length
+_COOKIE: Final = 10
 _ADDITIONALS: Final = struct.Struct("!H")
 _ADDITIONALS_AT: Final = 10
 
@@ -265,6 +268,33 @@ def append_opt(response: bytes, edns: Edns) -> bytes:
 def remove_opt(query: bytes, edns: Edns) -> bytes:
     """Remove the OPT record from a query, for a server without EDNS support."""
     return _change_additional_count(query[: edns.span.start] + query[edns.span.stop :], -1)
+
+
+def remove_cookie(message: bytes) -> bytes:
+    """Remove the DNS cookie (RFC 7873) from a message, unless it is malformed or a signature follows.
+
+    Once c-ares has got a server's cookie, it discards that server's responses without one. Neither ours nor
+    those of Docker's embedded DNS have one, so an upstream server's cookie must not reach the client.
+    """
+    with suppress(MalformedQueryError):
+        edns = parse_query(message).edns
+        if edns is not None and edns.span.stop == len(message):
+            start = edns.span.start + _OPT.size
+            options = _remove_option(message[start:], _COOKIE)
+            return message[: start - 2] + len(options).to_bytes(2, "big") + options
+    return message
+
+
+def _remove_option(options: bytes, unwanted: int) -> bytes:
+    kept = []
+    offset = 0
+    while offset + _OPTION.size <= len(options):
+        code, length = _OPTION.unpack_from(options, offset)
+        end = offset + _OPTION.size + length
+        if code != unwanted:
+            kept.append(options[offset:end])
+        offset = end
+    return b"".join(kept) + options[offset:]
 
 
 def _change_additional_count(packet: bytes, change: int) -> bytes:

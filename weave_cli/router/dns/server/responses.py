@@ -45,6 +45,7 @@ from weave_cli.router.dns.server.queries import (
     encode_soa,
     has_opt,
     parse_query,
+    remove_cookie,
 )
 
 _NOERROR: Final = 0
@@ -136,12 +137,13 @@ class DnsResponder:
         self._rng = rng
 
     def prepare(
-        self, packet: bytes, *, over_udp: bool, find_client: Callable[[], Client]
+        self, packet: bytes, *, over_udp: bool, find_client: Callable[[], Client], is_denied: bool = False
     ) -> PreparedResponses | Unanswered:
         """Prepare responses to a query. They fit any query that differs only in its ID, until a name changes.
 
         `over_udp` means UDP, where the response is truncated to the client's size limit. `find_client` is
-        called only if the response depends on the client.
+        called only if the response depends on the client. `is_denied` means that an upstream server has
+        responded with NXDOMAIN, so an alias hides no public records.
         """
         if len(packet) < HEADER_LENGTH:
             return Unanswered.IGNORE
@@ -160,10 +162,10 @@ class DnsResponder:
             return _fixed(_body(flags & (RD | CD) | RA, _BADVERS, query))
         if not query.question_count:
             return _bare(flags, _SERVFAIL, query.edns)
-        return self._route(flags & (RD | CD), query, over_udp, find_client)
+        return self._route(flags & (RD | CD), query, over_udp, find_client, is_denied=is_denied)
 
     def _route(
-        self, flags: int, query: Query, over_udp: bool, find_client: Callable[[], Client]
+        self, flags: int, query: Query, over_udp: bool, find_client: Callable[[], Client], *, is_denied: bool
     ) -> PreparedResponses | Unanswered:
         """Choose the handler by name and record type."""
         name = tuple(label.lower() for label in query.labels)
@@ -181,7 +183,10 @@ class DnsResponder:
         elif query.question_count != 1:
             return Unanswered.ASK_UPSTREAM
         # An alias may be any name, but it exists only for the clients on its network.
-        resolution = self._resolve(query, find_client, is_in_domain=len(name) == 1)
+        skips_aliases = len(name) != 1 and query.record_type in DOMAIN_TYPES and not is_denied
+        resolution = self._resolve(
+            query, find_client, is_in_domain=len(name) == 1, skips_aliases=skips_aliases
+        )
         if resolution.addresses is not None:
             return self._answer(flags, query, over_udp, resolution, zone=_QUESTION_NAME)
         if resolution.is_pending or (resolution.is_reserved and not self.is_complete()):
@@ -261,7 +266,14 @@ class DnsResponder:
             client=resolution.client,
         )
 
-    def _resolve(self, query: Query, find_client: Callable[[], Client], *, is_in_domain: bool) -> Resolution:
+    def _resolve(
+        self,
+        query: Query,
+        find_client: Callable[[], Client],
+        *,
+        is_in_domain: bool,
+        skips_aliases: bool = False,
+    ) -> Resolution:
         """Look up the name in a query.
 
         A single label is taken to be in our domain, but matches no wildcard.
@@ -269,7 +281,6 @@ class DnsResponder:
         is_short = len(query.labels) <= 1
         labels = (*query.labels, *self._domain) if is_short else query.labels
         name = "".join(f"{_label_text(label)}." for label in labels)
-        skips_aliases = not is_in_domain and query.record_type in DOMAIN_TYPES
         question = Question(name, _IS_IPV6.get(query.record_type), is_in_domain, is_short, skips_aliases)
         return self._names.resolve(question, find_client)
 
@@ -334,6 +345,12 @@ def is_server_failure(response: bytes) -> bool:
     return bool(_FLAGS.unpack_from(response, 2)[0] & _RCODE == _SERVFAIL)
 
 
+def may_deny_alias(response: bytes, packet: bytes) -> bool:
+    """Whether this is NXDOMAIN for a type of query that is forwarded even if the name is an alias."""
+    is_denial = _FLAGS.unpack_from(response, 2)[0] & _RCODE == _NXDOMAIN
+    return is_denial and parse_query(packet).record_type in DOMAIN_TYPES
+
+
 def refuse_recursion(packet: bytes, reason: Unanswered) -> bytes:
     """The response to a client that may neither use upstream servers nor occupy a slot by waiting."""
     flags = _FLAGS.unpack_from(packet, 2)[0] & (RD | CD)
@@ -341,15 +358,23 @@ def refuse_recursion(packet: bytes, reason: Unanswered) -> bytes:
     return packet[:2] + _body(flags, rcode, parse_query(packet))
 
 
-def add_missing_opt(response: bytes, packet: bytes, *, over_udp: bool) -> bytes:
-    """Add the OPT record to an upstream response that lacks it because the server has no EDNS support."""
+def adapt_response(response: bytes, packet: bytes, *, over_udp: bool) -> bytes:
+    """Give an upstream response the form of our own, because the client takes both to be from one server.
+
+    It gets the query's ID, its exact question, an OPT record if the query has one, and no cookie.
+    """
     query = parse_query(packet)
+    flags = _FLAGS.unpack_from(response, 2)[0]
+    if not _COUNTS.unpack_from(response, 4)[0]:  # clients ignore an error without the question, and time out
+        return packet[:2] + _body(flags & ~_RCODE, flags & _RCODE, query)
+    # Clients that randomize the letter case of a name expect to get it back.
+    rest = response[HEADER_LENGTH + len(query.question) :]
+    response = packet[:2] + response[2:HEADER_LENGTH] + query.question + rest
     if query.edns is None or has_opt(response):
-        return response
+        return remove_cookie(response)
     extended = append_opt(response, query.edns)
     if not over_udp or len(extended) <= query.udp_limit:
         return extended
-    flags = _FLAGS.unpack_from(response, 2)[0]
     return response[:2] + _body(flags & ~QR & ~_RCODE | TC, flags & _RCODE, query)
 
 

@@ -28,7 +28,7 @@ from weave_cli.router.dns.server.clients import ClientFinder, read_client_ip
 from weave_cli.router.dns.server.datagrams import DatagramLoop, VersionedNames
 from weave_cli.router.dns.server.loops import LoopGuard
 from weave_cli.router.dns.server.resolv_conf import ResolvConf, parse_nameservers
-from weave_cli.router.dns.server.responses import DnsResponder, PreparedResponses, Unanswered, server_failure
+from weave_cli.router.dns.server.responses import DnsResponder, Unanswered, server_failure
 from weave_cli.router.dns.server.sockets import AnyAddressSocket, take_sockets, wake_reader
 from weave_cli.router.dns.server.streams import StreamService
 from weave_cli.router.dns.server.upstream import RESPONSE_TIMEOUT_S, Upstream, respond_deferred
@@ -205,11 +205,8 @@ class _RunningServer:
         return None
 
     async def _relay(self, query: bytes, client: Any, reason: Unanswered) -> None:
-        def prepare() -> PreparedResponses | Unanswered:
-            return self._responder.prepare(
-                query, over_udp=True, find_client=lambda: self._find_client(client)
-            )
-
+        find_client = partial(self._find_client, client)
+        prepare = partial(self._responder.prepare, query, over_udp=True, find_client=find_client)
         response = await respond_deferred(
             query, reason, prepare, self._upstream, read_client_ip(client), over_tcp=False
         )

@@ -15,8 +15,9 @@ import socket
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from itertools import chain
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import describe_error
@@ -24,13 +25,14 @@ from weave_cli.daemon.descriptors import find_capacity
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.netlink.ip_sockets import family_of, make_socket_address
 from weave_cli.router.dns.server.loops import LoopGuard
-from weave_cli.router.dns.server.queries import is_response_to, query_without_edns
+from weave_cli.router.dns.server.queries import is_response_to, query_without_edns, remove_cookie
 from weave_cli.router.dns.server.responses import (
     PreparedResponses,
     Unanswered,
-    add_missing_opt,
+    adapt_response,
     deny_name,
     is_server_failure,
+    may_deny_alias,
     server_failure,
 )
 from weave_cli.router.dns.server.slots import Slots
@@ -124,7 +126,7 @@ class Upstream:
             await self._check_for_loop(sender)
             started = read_steady()
             servers = self._loops.choose_servers(sender, started)
-            response = await self._query_servers(query, servers, running, over_tcp=over_tcp)
+            response = await self._query_servers(remove_cookie(query), servers, running, over_tcp=over_tcp)
         finally:
             self.release(Unanswered.ASK_UPSTREAM, sender)
             self._record_end(sender, is_answered=response is not None)
@@ -133,7 +135,7 @@ class Upstream:
             self._loops.suspect(sender)
         if response is None:
             return server_failure(query)
-        return add_missing_opt(query[:_ID_LENGTH] + response[_ID_LENGTH:], query, over_udp=not over_tcp)
+        return adapt_response(response, query, over_udp=not over_tcp)
 
     def _record_end(self, sender: str, *, is_answered: bool) -> None:
         self._forwarding[sender] -= 1
@@ -294,10 +296,16 @@ _NAMES_WAIT_S: Final = 3.0
 _NAMES_POLL_S: Final = 0.05
 
 
+class Prepare(Protocol):
+    """`DnsResponder.prepare` for one query."""
+
+    def __call__(self, *, is_denied: bool = False) -> PreparedResponses | Unanswered: ...
+
+
 async def respond_deferred(
     query: bytes,
     reason: Unanswered,
-    prepare: Callable[[], PreparedResponses | Unanswered],
+    prepare: Prepare,
     upstream: Upstream,
     sender: str,
     *,
@@ -308,7 +316,7 @@ async def respond_deferred(
     The caller must have reserved a slot of `upstream` for `reason`. `prepare` tries our names again.
     """
     if reason is Unanswered.ASK_UPSTREAM:
-        return await upstream.forward(query, sender, over_tcp=over_tcp)
+        return await _forward(query, prepare, upstream, sender, over_tcp=over_tcp)
     try:
         prepared = await _wait_for_names(prepare)
     finally:
@@ -317,12 +325,28 @@ async def respond_deferred(
         case Unanswered.ASK_UPSTREAM:
             if not upstream.reserve(prepared, sender):
                 return server_failure(query)
-            return await upstream.forward(query, sender, over_tcp=over_tcp)
+            return await _forward(query, prepare, upstream, sender, over_tcp=over_tcp)
         case Unanswered.WAIT:
             return server_failure(query)
         case Unanswered.IGNORE:
             return None
     return query[:2] + next(prepared.bodies)
+
+
+async def _forward(
+    query: bytes, prepare: Prepare, upstream: Upstream, sender: str, *, over_tcp: bool
+) -> bytes:
+    """Forward a query, but never deny an alias: NXDOMAIN would also stand for its addresses (RFC 8020)."""
+    response = await upstream.forward(query, sender, over_tcp=over_tcp)
+    if not may_deny_alias(response, query):
+        return response
+    prepared = prepare(is_denied=True)
+    if prepared is Unanswered.WAIT and upstream.reserve(Unanswered.WAIT, sender):
+        try:
+            prepared = await _wait_for_names(partial(prepare, is_denied=True))
+        finally:
+            upstream.release(Unanswered.WAIT, sender)
+    return query[:2] + next(prepared.bodies) if isinstance(prepared, PreparedResponses) else response
 
 
 async def _wait_for_names(

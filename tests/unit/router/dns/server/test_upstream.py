@@ -9,6 +9,7 @@ import uuid
 from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
+from unittest.mock import patch
 
 import dns.edns
 import dns.flags
@@ -16,13 +17,19 @@ import dns.message
 import dns.query
 import dns.rcode
 import dns.rrset
+import dns.tsig
 import pytest
 
 from tests.fakes.dns_upstream import Behaviour, FakeUpstream, fake_upstream
 from tests.fakes.names import FakeNames
+from tests.fakes.records import make_record
+from tests.unit.router.dns.records.names import Names
+from tests.unit.router.dns.records.test_resolver import SHOP
 from tests.unit.router.dns.server.loopback import TIMEOUT_S, addresses, ask, client, serving
 from weave_cli.router.dns.registry.resolution import Resolution
 from weave_cli.router.dns.server import upstream as dns_upstream
+from weave_cli.router.dns.server.clients import ClientFinder
+from weave_cli.router.dns.server.queries import remove_cookie
 
 _NAME = "www.example.com."
 _OTHER_QUESTIONS = [("www.example.net.", "A", "IN"), (_NAME, "AAAA", "IN"), (_NAME, "A", "CH")]
@@ -73,7 +80,9 @@ def test_error_needs_no_question(tmp_path: Path, tcp: bool) -> None:
         fake_upstream(behave, address="127.0.0.2") as upstream,
         serving(upstream=("127.0.0.2",), upstream_port=upstream.port, directory=tmp_path) as server,
     ):
-        assert ask(server, _NAME, tcp=tcp).rcode() == dns.rcode.REFUSED
+        response = ask(server, _NAME, tcp=tcp)
+    assert response.rcode() == dns.rcode.REFUSED
+    assert response.question, "c-ares and glibc would ignore it"
 
 
 @pytest.mark.parametrize("tcp", [False, True])
@@ -347,3 +356,62 @@ def test_a_query_waits_for_our_names_while_no_more_can_be_forwarded(tmp_path: Pa
     ):
         udp.send(dns.message.make_query(_NAME, "A").to_wire())
         assert addresses(ask(server, "db.shop.")) == ["0.0.0.1"]
+
+
+@pytest.mark.parametrize("tcp", [False, True])
+def test_forwarded_response_has_the_form_of_a_local_one(tmp_path: Path, tcp: bool) -> None:
+    cookie, other = dns.edns.GenericOption(10, b"8 bytes!"), dns.edns.GenericOption(65001, b"other")
+    asked = []
+
+    def behave(packet: bytes) -> list[bytes]:
+        asked.append(dns.message.from_wire(packet).options)
+        response = dns.message.from_wire(respond(packet, (_NAME, "A", "IN"), "192.0.2.9"))
+        response.use_edns(options=[other, dns.edns.GenericOption(10, b"cached with an earlier query")])
+        return [response.to_wire()]
+
+    query = dns.message.make_query("wWw.eXample.COM", "A", options=[cookie, other], use_edns=0)
+    with (
+        fake_upstream(behave, address="127.0.0.2") as upstream,
+        serving(upstream=("127.0.0.2",), upstream_port=upstream.port, directory=tmp_path) as server,
+    ):
+        exchange = dns.query.tcp if tcp else dns.query.udp
+        response = exchange(query, "127.0.0.1", port=server.port, timeout=TIMEOUT_S)
+    assert list(asked[0]) == list(response.options) == [other]
+    assert str(response.question[0].name) == "wWw.eXample.COM." and addresses(response) == ["192.0.2.9"]
+
+
+def test_signed_query_keeps_its_cookie() -> None:
+    query = dns.message.make_query(_NAME, "A", options=[dns.edns.GenericOption(10, b"8 bytes!")], use_edns=0)
+    query.use_tsig(dns.tsig.Key("key.", b"secret"))
+    packet = query.to_wire()
+    assert remove_cookie(packet) == packet
+
+
+@pytest.mark.parametrize("tcp", [False, True])
+def test_alias_is_never_denied_but_hides_no_public_mail_server(tmp_path: Path, tcp: bool) -> None:
+    def behave(packet: bytes) -> list[bytes]:
+        response = dns.message.make_response(dns.message.from_wire(packet), recursion_available=True)
+        name = str(response.question[0].name)
+        if name == "example.com.":
+            response.answer.append(dns.rrset.from_text(name, 60, "IN", "MX", "10 mx.example.com."))
+        else:
+            response.set_rcode(dns.rcode.SERVFAIL if name == "example.net." else dns.rcode.NXDOMAIN)
+        return [response.to_wire()]
+
+    names = Names()
+    names.put(make_record("relay", "10.32.0.1", "mail.internal", "example.com", "example.net"))
+    names.put(make_record("wiki", "10.32.0.2", "wiki.internal", network="blog"))
+    with (
+        patch.object(ClientFinder, "find", return_value=SHOP),
+        fake_upstream(behave, address="127.0.0.2") as upstream,
+        serving(
+            names.resolver, upstream=("127.0.0.2",), upstream_port=upstream.port, directory=tmp_path
+        ) as server,
+    ):
+        for kind in ("MX", "TXT", "CAA", "SOA"):
+            response = ask(server, "mail.internal.", kind, tcp=tcp)
+            assert (response.rcode(), response.answer) == (dns.rcode.NOERROR, [])
+        assert addresses(ask(server, "example.com.", "MX", tcp=tcp)) == ["10 mx.example.com."]
+        assert ask(server, "example.net.", "MX", tcp=tcp).rcode() == dns.rcode.SERVFAIL
+        for name in ("other.internal.", "wiki.internal."):
+            assert ask(server, name, "MX", tcp=tcp).rcode() == dns.rcode.NXDOMAIN
