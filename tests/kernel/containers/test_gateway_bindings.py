@@ -7,7 +7,9 @@ from collections.abc import Callable
 
 import pytest
 
+from tests.kernel.datapath.test_restoration import _list_codes
 from tests.kernel.firewall.test_confinement import connects, is_blocked
+from tests.kernel.harness.diagnosis import status
 from tests.kernel.harness.namespaces import call_in, packet_socket
 from tests.kernel.harness.programs import eventually
 from tests.kernel.harness.routers import Router
@@ -17,11 +19,13 @@ from weave_cli.host.network import tear_down
 _PREFIXES = {"172.18.0.": "/16", "fd00:18::": "/64 nodad"}
 
 
-def connect(local: Router, number: int, *, has_ipv6: bool = True) -> str:
+def connect(local: Router, number: int, *, has_ipv6: bool = True, qdisc: str = "") -> str:
     """Add a container of the automatic network to docker_gwbridge, in the order that Docker uses."""
     host, run_in = local.host, local.host.underlay.run_in
     container = host.container()
     host.run(f"ip link add veth{number} master docker_gwbridge up type veth peer name eth1 netns {container}")
+    if qdisc:
+        host.run(f"tc qdisc add dev veth{number} {qdisc}")
     run_in(container, f"ip link set eth1 address 02:42:00:00:00:0{number}")
     run_in(container, "sysctl -qw net.ipv6.conf.eth1.accept_dad=0 net.ipv6.conf.eth1.ndisc_notify=1")
     prefixes = [prefix for prefix in _PREFIXES if has_ipv6 or "." in prefix]
@@ -87,6 +91,16 @@ def test_a_container_without_ipv6_cannot_use_the_ipv6_address_of_another(local: 
     assert is_blocked(other, host.namespace, "fd00:18::1")
     assert "02:42:00:00:00:02" in host.run("ip neighbour show fd00:18::2")
     assert connects(other, host.namespace, "172.18.0.1")
+
+
+def test_status_and_doctor_agree_on_a_qdisc_that_is_older_than_the_filters(local: Router) -> None:
+    connect(local, 2, qdisc="clsact")
+    connect(local, 3, qdisc="ingress")
+    eventually(lambda: "tc filters are missing on veth3," in status(local), local.log)
+    assert _list_codes(local) == ["devices.filters"] and "veth2" not in status(local)
+    local.host.run("tc qdisc del dev veth3 ingress")
+    eventually(lambda: status(local).startswith("OK"), local.log)
+    assert _list_codes(local) == []
 
 
 def test_a_vpn_container_still_routes(local: Router) -> None:

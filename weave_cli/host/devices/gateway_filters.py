@@ -33,7 +33,7 @@ from weave_cli.host.devices.role_filters import (
     derive_link_local,
     make_discovery_rules,
 )
-from weave_cli.host.devices.tc_bpf import Filters, attach_filters, remove_filter
+from weave_cli.host.devices.tc_bpf import Filters, add_qdisc, attach_filters, remove_filter
 from weave_cli.host.netlink.endpoint_requests import set_alias
 from weave_cli.host.netlink.links import Link, find_peer_link
 from weave_cli.net.addresses import Cidr, Cidr6, parse_any_cidr
@@ -41,16 +41,22 @@ from weave_cli.net.addresses import Cidr, Cidr6, parse_any_cidr
 _ALIAS_PREFIX: Final = "weave-gateway:"
 
 
-def bind_port(port: Link) -> None:
-    """Filter the port, unless it has an alias or its addresses are unknown. Raises HostError or OSError."""
+def bind_port(port: Link) -> bool:
+    """Filter the port, unless it has an alias or its addresses are unknown. Raises HostError or OSError.
+
+    Returns whether the filters went into a qdisc that the port already had, which may not hold all of them.
+    """
     if port.alias or not port.has_carrier or (peer := find_peer_link(port)) is None:
-        return
+        return False
     # Docker assigns one address of each family.
     first = {cidr.BITS: str(cidr) for cidr in reversed(read_peer_addresses(port.name))}
     alias = " ".join((_ALIAS_PREFIX, peer.mac, *first.values()))
-    if first:
-        attach_filters(port.index, describe_gateway_filters(alias), replaces=True)
-        set_alias(port.name, alias)
+    if not first:
+        return False
+    had_qdisc = not add_qdisc(port.index)
+    attach_filters(port.index, describe_gateway_filters(alias), replaces=True)
+    set_alias(port.name, alias)
+    return had_qdisc
 
 
 def release_port(port: Link) -> None:

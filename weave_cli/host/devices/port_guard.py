@@ -56,13 +56,17 @@ def guard_port(port: Link) -> None:
     guard_foreign_port(port)
 
 
-def guard_gateway_port(port: Link) -> None:
-    """Bind a port of docker_gwbridge to its container's addresses, unless it already is. Raises HostError."""
+def guard_gateway_port(port: Link) -> bool:
+    """Bind a port of docker_gwbridge to its container's addresses, unless it already is. Raises HostError.
+
+    Returns whether its new filters may be incomplete.
+    """
     try:
-        bind_port(port)
+        return bind_port(port)
     except OSError as error:
         if error.errno != errno.ENODEV:
             _warn_once(error.strerror)
+        return False
 
 
 def guard_foreign_port(port: Link) -> None:

@@ -61,11 +61,13 @@ class Slot(NamedTuple):
 Filters = Mapping[Slot, Rules]
 
 
-def add_qdisc(index: int) -> None:
-    """Give the interface the qdisc that holds filters, unless it has one. Raises OSError."""
+def add_qdisc(index: int) -> bool:
+    """Give the interface the qdisc that holds filters; False if it has one. Raises OSError."""
     with suppress(FileExistsError):
         qdisc = _TCMSG.pack(index, _CLSACT_HANDLE, _CLSACT_PARENT, 0)
         request(_NEWQDISC, qdisc + encode_attributes({_TCA_KIND: CLSACT}), CREATE | EXCLUSIVE)
+        return True
+    return False
 
 
 def attach_filters(index: int, filters: Filters, *, replaces: bool) -> None:

@@ -36,9 +36,11 @@ _RETRY_S: Final = 5.0
 class PortUpkeep:
     """Follows the host's devices. Kernel calls run in threads."""
 
-    def __init__(self, on_return: Callable[[int], None]) -> None:
-        """`on_return` gets the index of a port that is no longer detached."""
-        self._on_return = on_return
+    def __init__(self, check_filters: Callable[[int], None]) -> None:
+        """`check_filters` gets the index of a port that may lack filters although none was removed."""
+        self._check_filters = check_filters
+        #: The gateway ports that `_update` has bound in an existing qdisc.
+        self._unchecked: set[int] = set()
         #: By index. Listing all devices for each event would slow down `docker run`.
         self._links: dict[int, Link] = {}
         #: The names of the ports that have left their bridge, by index.
@@ -51,6 +53,8 @@ class PortUpkeep:
             while True:
                 try:
                     self._set_detached(await asyncio.to_thread(self._update, datagrams))
+                    while self._unchecked:
+                        self._check_filters(self._unchecked.pop())
                 except HostError as error:
                     log.error("%s", error)
                     await asyncio.sleep(_RETRY_S)
@@ -65,7 +69,7 @@ class PortUpkeep:
         for index in self.detached.keys() - before.keys():
             log.warning("port %s has left its bridge; see 'weave doctor'", self.detached[index])
         for index in before.keys() - self.detached.keys():
-            self._on_return(index)
+            self._check_filters(index)
 
     def _update(self, datagrams: list[bytes]) -> list[Link]:
         """Correct the flags of the ports that these events concern. Returns all detached ports."""
@@ -89,8 +93,8 @@ class PortUpkeep:
                     guard_port(port)
                 set_flags(port, flags)
                 _log_flags(port, before.get(port.index), flags, is_ours=is_ours)
-            if is_affected and wanted.is_gateway_port(port):
-                guard_gateway_port(port)
+            if is_affected and wanted.is_gateway_port(port) and guard_gateway_port(port):
+                self._unchecked.add(port.index)
         return WantedPorts(self._links.values()).list_detached()
 
     def _read_changed(self, datagrams: list[bytes]) -> set[int]:
