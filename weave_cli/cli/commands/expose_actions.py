@@ -16,7 +16,7 @@ from weave_cli.attach.records import remove_container_names
 from weave_cli.base import lock
 from weave_cli.base.errors import HostError, RouterError, UsageError
 from weave_cli.base.interrupts import FINISHED, undone_by, uninterruptible
-from weave_cli.base.names import EXPOSE_OWNER
+from weave_cli.base.names import EXPOSE_OWNER, MESH_NETWORK
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.cli.commands.dns_actions import warn_if_not_added
@@ -27,6 +27,7 @@ from weave_cli.cli.commands.expose_network import (
     expose_network,
     hide_network,
     plan_hide_network,
+    report_no_longer_admitted,
 )
 from weave_cli.cli.framework.options import split_addresses_only
 from weave_cli.cli.framework.output_options import emit_addresses, print_dry_run
@@ -36,7 +37,12 @@ from weave_cli.deploy.router_call import call_router, explain_unreachable, is_ro
 from weave_cli.deploy.systemd.boot_guard import update_boot_guard
 from weave_cli.host.devices.bridge import announce_exposed, ensure_exposed, read_exposed, remove_exposed
 from weave_cli.host.firewall.facts import Exposure
-from weave_cli.host.firewall.own_rules import ensure_rules_without_router, read_exposures
+from weave_cli.host.firewall.own_rules import (
+    ensure_rules_without_router,
+    list_closed_exposures,
+    read_exposures,
+)
+from weave_cli.host.system.pending_exposures import remove_pending, save_pending
 from weave_cli.net.addresses import AddressSpec, Cidr, FromSubnet, list_unused
 from weave_cli.net.only_networks import Use
 from weave_cli.router_api.exposures import list_exposures, parse_sources, set_automatic_dns
@@ -69,7 +75,7 @@ def expose(
             )
             _update_boot_guard(settings, progress)
         else:
-            if dns is not None or sources:  # fail before any change if the router is stopped
+            if dns is not None:  # fail before any change if the router is stopped
                 call_router(lambda api: api.send(list_exposures()), settings)
             before = _find_automatic(settings)
             cidrs = add_addresses(
@@ -168,10 +174,11 @@ def add_addresses(
             for spec, cidr in zip(specs, cidrs, strict=True):
                 try:
                     api.expose(cidr, masquerades=masquerades, allow_from=allow_from)
+                    remove_pending(cidr)
                 except RouterUnreachableError as error:
                     if isinstance(spec, FromSubnet) or not is_router_down(settings):
                         raise explain_unreachable(error, settings) from error
-                    _expose_without_router(bridge, cidr, reporter, masquerades=masquerades)
+                    _expose_without_router(bridge, Exposure(cidr, masquerades, tuple(allow_from)), reporter)
                 for named in () if fqdn is None else address_claims.with_ipv6(api, [cidr]):
                     with suppress(RouterError):
                         api.add_name(EXPOSE_OWNER, named.address, fqdn or "", check_alive=False)
@@ -210,14 +217,27 @@ def _release_unused(
     address_claims.release_all(api, EXPOSE_OWNER, allocated, unused)
 
 
-def _expose_without_router(bridge: HostBridge, cidr: Cidr, reporter: Reporter, *, masquerades: bool) -> None:
+def _expose_without_router(bridge: HostBridge, wanted: Exposure, reporter: Reporter) -> None:
+    cidr = wanted.cidr
+    before = {exposure.cidr: exposure for exposure in bridge.list_exposures()}
+    admitted = before.pop(cidr, Exposure(cidr)).allow_from
+    # After a reboot or a flush of the firewall, only the router knows the list that this one replaces.
+    is_known = bool(admitted) or cidr in bridge.list_closed()
     bridge.add(cidr, reporter)
-    others = [exposure for exposure in bridge.list_exposures() if exposure.cidr != cidr]
-    bridge.set_rules((*others, Exposure(cidr, masquerades)))
+    bridge.set_rules((*before.values(), wanted))
+    save_pending(wanted)
+    if dropped := [str(old) for old in admitted if not any(new.covers(old) for new in wanted.allow_from)]:
+        report_no_longer_admitted(MESH_NETWORK, dropped, reporter)
+    elif not is_known and not wanted.allow_from:
+        reporter.notice(
+            f"No other machine is admitted to {cidr.subnet}, even if one was before."
+            " To admit one, add --allow-from."
+        )
 
 
 def _hide_without_router(bridge: HostBridge, cidr: Cidr) -> None:
     others = tuple(exposure for exposure in bridge.list_exposures() if exposure.cidr != cidr)
+    remove_pending(cidr)
     if bridge.remove(cidr):
         bridge.set_rules(others)
 
@@ -233,6 +253,9 @@ class HostBridge:
 
     def list_exposures(self) -> tuple[Exposure, ...]:
         return read_exposures()
+
+    def list_closed(self) -> Sequence[Cidr]:
+        return list_closed_exposures()
 
     def add(self, cidr: Cidr, reporter: Reporter) -> None:
         ensure_bridge(self._settings, reporter)

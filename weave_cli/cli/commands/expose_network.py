@@ -56,10 +56,7 @@ def explain_admission(
     """Say which machines are no longer admitted to a network, and what keeps the others from reaching it."""
     sources = exposure["AllowFrom"]
     if before and (dropped := list_no_longer_admitted(before, exposure)):
-        reporter.notice(
-            f"No longer admitted to network {name_network(exposure)}: {' '.join(dropped)}."
-            " To undo this, add --allow-from."
-        )
+        report_no_longer_admitted(name_network(exposure), dropped, reporter)
     for sysctl in list_disabled_forwarding(sources):
         reporter.notice(
             f"WARNING: this host does not route for other machines: {sysctl} is 0. See 'weave doctor'."
@@ -72,6 +69,12 @@ def explain_admission(
     for finding in findings:
         remedy = "\nTo fix it:" if finding.fix else ""
         reporter.notice(Message(f"WARNING: {finding.message}, so {finding.why}.{remedy}", finding.fix))
+
+
+def report_no_longer_admitted(network: str, sources: Sequence[str], reporter: Reporter) -> None:
+    reporter.notice(
+        f"No longer admitted to network {network}: {' '.join(sources)}. To undo this, add --allow-from."
+    )
 
 
 def hide_network(settings: Settings, name: str, reporter: Reporter) -> tuple[Cidr, ...]:

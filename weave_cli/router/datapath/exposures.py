@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Final
 from weave_cli.base.errors import StoreError, UsageError
 from weave_cli.host.devices.bridge import read_exposed, remove_exposed
 from weave_cli.host.firewall.facts import Exposure
-from weave_cli.host.firewall.own_rules import list_closed_exposures
 from weave_cli.host.system.identity import read_boot_id
+from weave_cli.host.system.pending_exposures import read_pending, remove_pending
 from weave_cli.net.addresses import Cidr, Cidr6, parse_any_cidr, parse_cidr, select_family
 from weave_cli.net.ipv6 import Ipv6Subnets, derive_address6
 
@@ -89,20 +89,19 @@ class ExposureManager:
         """
         boot_id, saved = decode_exposures(self._store.find_text(_KEY) or "")
         sources = decode_sources(self._store.find_text(_SOURCES_KEY) or "{}")
-        if any(sources.values()):
-            # While no router runs, commands can change only the rules.
-            for cidr in await asyncio.to_thread(list_closed_exposures):
-                sources.pop(str(cidr), None)
         saved = tuple(entry._replace(allow_from=sources.get(str(entry.cidr), ())) for entry in saved)
         present = await asyncio.to_thread(read_exposed)
+        pending = filter(None, map(read_pending, present or ()))
         self._exposures = merge_exposures(
-            saved, present, is_same_boot=boot_id == self._boot_id and present is not None
+            (*saved, *pending), present, is_same_boot=boot_id == self._boot_id and present is not None
         )
         self.wants_dns = bool(self._store.find_text(_DNS_KEY))
         if self._exposures:
             log.info("exposed: %s", ", ".join(map(str, self._exposures)))
         with suppress(StoreError):  # the disk is full: the router must still start, and saves later
             self._save()
+            for cidr in present or ():
+                remove_pending(cidr)
         await self._apply(self._exposures.values())
         self._is_recalled.set()
 

@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import os
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -16,6 +17,7 @@ from weave_cli.base.settings import read_settings
 from weave_cli.cli.commands import expose_actions as command
 from weave_cli.deploy.router_call import is_router_down
 from weave_cli.host.firewall.facts import Exposure
+from weave_cli.host.system.pending_exposures import read_pending
 from weave_cli.net.addresses import Cidr, parse_cidr, split_address_specs
 
 DOWN = "127.0.0.1:9"
@@ -34,6 +36,9 @@ class Bridge(command.HostBridge):
     def list_exposures(self) -> tuple[Exposure, ...]:
         known = {exposure.cidr: exposure for exposure in self.rules}
         return tuple(known.get(cidr, Exposure(cidr, masquerades=False)) for cidr in self.cidrs)
+
+    def list_closed(self) -> list[Cidr]:
+        return [exposure.cidr for exposure in self.rules if not exposure.allow_from]
 
     def add(self, cidr: Cidr, reporter: Reporter) -> None:
         self.cidrs.append(cidr)
@@ -150,6 +155,36 @@ def test_fixed_addresses_need_no_router(bridge: Bridge) -> None:
     assert bridge.rules == (Exposure(first), Exposure(second))
     assert hide(DOWN, "10.2.1.1/24 10.9.9.9/24") == ["10.2.1.1/24", "10.9.9.9/24"]
     assert bridge.cidrs == [rule.cidr for rule in bridge.rules] == [second]
+
+
+def test_list_is_set_without_a_router_and_never_erased_silently(
+    bridge: Bridge, api: CannedRouterApi, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def run(*sources: str) -> str:
+        reporter = FakeReporter()
+        settings = read_settings({**os.environ, "WEAVE_HTTP_ADDR": DOWN})
+        monkeypatch.setattr(command, "root_session", lambda: nullcontext((settings, reporter)))
+        command.expose(
+            arguments=(str(cidr),),
+            network=None,
+            allow_from=sources,
+            dns=None,
+            fqdn=None,
+            without_masquerade=False,
+        )
+        wanted = Exposure(cidr, allow_from=tuple(map(parse_cidr, sources)))
+        assert bridge.rules == (wanted,) and read_pending(cidr) == wanted
+        return "".join(reporter.notices)
+
+    cidr = parse_cidr("10.2.1.1/24")
+    monkeypatch.setattr(command, "emit_addresses", list)
+    assert run("192.168.1.0/24") == run("192.168.0.0/16") == ""
+    assert "No longer admitted to network weave: 192.168.0.0/16" in run()
+    assert run() == ""
+    bridge.cidrs, bridge.rules = [], ()  # a reboot
+    assert "even if one was before" in run()
+    expose(api.address, str(cidr))
+    assert read_pending(cidr) is None, "it would undo that change at the router's next start"
 
 
 def test_hide_reports_addresses_that_the_host_did_not_have(bridge: Bridge) -> None:

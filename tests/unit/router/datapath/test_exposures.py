@@ -6,8 +6,10 @@ from unittest.mock import Mock
 
 import pytest
 
+from weave_cli.base import host_files
 from weave_cli.base.errors import StoreError
 from weave_cli.host.firewall.facts import Exposure
+from weave_cli.host.system.pending_exposures import read_pending, save_pending
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.ipv6 import Ipv6Subnets
 from weave_cli.router.datapath import exposures as exposures_module
@@ -63,7 +65,6 @@ def test_addresses_are_restored_at_startup(
 ) -> None:
     monkeypatch.setattr(exposures_module, "remove_exposed", lambda _: True)
     monkeypatch.setattr(exposures_module, "read_exposed", lambda: None)
-    monkeypatch.setattr(exposures_module, "list_closed_exposures", list)
 
     async def restart() -> Upkeep:
         store = Store(tmp_path / "weave.db")
@@ -82,6 +83,28 @@ def test_addresses_are_restored_at_startup(
     wanted = asyncio.run(restart()).wanted
     assert [exposure.cidr for exposure in wanted] == expected
     assert all(exposure.allow_from == (exposure.subnet,) for exposure in wanted)
+
+
+async def test_settings_that_a_command_has_left_replace_the_stored_ones_for_good(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def start(*present: object) -> tuple[Exposure, ...]:
+        monkeypatch.setattr(exposures_module, "read_exposed", lambda: present or None)
+        upkeep = Upkeep()
+        await ExposureManager(store, upkeep.set_exposures, store.commit, Ipv6Subnets()).recall()
+        return upkeep.wanted
+
+    monkeypatch.setattr(host_files, "host_root", lambda: str(tmp_path))
+    store = Store(tmp_path / "weave.db")
+    lan = (parse_cidr("192.168.1.0/24"),)
+    first, second = Exposure(ONE, allow_from=lan), Exposure(TWO, masquerades=False, allow_from=lan)
+    for exposure in (first, second, Exposure(THREE)):  # the last one has left the bridge since
+        save_pending(exposure)
+    assert await start(ONE, TWO) == (first, second) and read_pending(ONE) is None
+    assert await start() == (first, second), "after a reboot"
+    save_pending(Exposure(ONE))
+    assert await start(ONE, TWO) == (Exposure(ONE), second)
+    store.close()
 
 
 @pytest.mark.parametrize("text", ["", "[]", '{"10.1.0.1/16": 7}', '{"10.1.0.1/16": ["lan"]}'])
