@@ -7,16 +7,21 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Final, TypeVar
 
+import requests
+
 from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import DockerError, RouterError, WeaveError
 from weave_cli.base.names import COMPONENT_LABEL
+from weave_cli.base.processes import list_processes, read_age, read_name
 from weave_cli.base.settings import Settings
 from weave_cli.deploy.start_advice import read_start_advice
 from weave_cli.deploy.systemd.service_units import ROUTER_UNIT
 from weave_cli.deploy.systemd.services import are_installed, find_service, has_just_started
 from weave_cli.engine import lookup
+from weave_cli.engine.connection.client import docker_api
 from weave_cli.engine.container_values import RESUMER, OurContainer
+from weave_cli.host.system.dockerd import PROGRAM as DOCKERD
 from weave_cli.router_api.sync import (
     RESPONSE_TIMEOUT_S,
     STATUS_TIMEOUT_S,
@@ -31,6 +36,8 @@ T = TypeVar("T")
 #: How long a router may take to start on a busy host.
 _START_TIMEOUT_S: Final = 30.0
 _POLL_S: Final = 0.1
+#: Docker lists containers from memory, so only one that hangs or is still starting takes this long.
+_DOCKER_TIMEOUT_S: Final = 3.0
 
 
 class RouterStoppedError(RouterError):
@@ -46,20 +53,25 @@ def call_router(
 
     Waits for a router that is just starting.
     """
+    with explaining_unreachable(settings):
+        return _call_when_started(call, settings, timeout_s)
+
+
+def _call_when_started(call: Callable[[RouterClient], T], settings: Settings, timeout_s: float) -> T:
     deadline = read_steady() + _START_TIMEOUT_S
     while True:
         try:
             return call(RouterClient(settings.http_address, timeout_s=timeout_s, if_ready=True))
         except RouterUnreachableError as error:
             if read_steady() > deadline or not _wait_if_starting(error, settings, deadline):
-                raise explain_unreachable(error, settings) from error
+                raise
         time.sleep(_POLL_S)
 
 
 def wait_for_router(settings: Settings) -> None:
     """Wait for a router that is just starting, in a command that can also do without one."""
     with suppress(WeaveError):
-        call_router(RouterClient.find_domain, settings, STATUS_TIMEOUT_S)
+        _call_when_started(RouterClient.find_domain, settings, STATUS_TIMEOUT_S)
 
 
 def _wait_if_starting(error: RouterUnreachableError, settings: Settings, deadline: float) -> bool:
@@ -70,14 +82,32 @@ def _wait_if_starting(error: RouterUnreachableError, settings: Settings, deadlin
         return False
     if (router := find_service(settings.router_container)) is None:
         resumers = {"label": f"{COMPONENT_LABEL}={RESUMER}"}
-        with suppress(DockerError):
+        try:
+            _check_docker(settings)
             while read_steady() < deadline and lookup.list_container_rows(settings, filters=resumers):
                 time.sleep(_POLL_S)
             router = lookup.find_our_container(settings, settings.router_container)
+        except DockerError as failure:
+            # At boot, Docker starts its containers before it responds to any request.
+            return isinstance(failure.__cause__, TimeoutError | requests.Timeout) and _is_docker_new()
     if router is None or _has_other_port(router, settings.http_address):
         return False
     is_activating = router.is_service and router.status == "restarting" and not router.restart_count
     return is_activating or has_just_started(router)
+
+
+def _check_docker(settings: Settings) -> None:
+    """Raise DockerError soon if Docker hangs. Inspecting the router can be slow for a good reason."""
+    with docker_api(settings, "list containers", timeout_s=_DOCKER_TIMEOUT_S) as api:
+        api.containers(all=False, filters={"name": [settings.router_container]})
+
+
+def _is_docker_new() -> bool:
+    for process in list_processes():
+        with suppress(OSError):  # it has ended
+            if read_name(process) == DOCKERD and read_age(process) < _START_TIMEOUT_S:
+                return True
+    return False
 
 
 def _has_other_port(router: OurContainer, http_address: str) -> bool:
@@ -90,6 +120,7 @@ def is_router_down(settings: Settings) -> bool:
     router = find_service(settings.router_container)
     if router is None:
         try:
+            _check_docker(settings)
             router = lookup.find_our_container(settings, settings.router_container)
         except DockerError as error:
             # Scripts expose the host before they start Docker.
@@ -119,6 +150,7 @@ def explain_unreachable(error: RouterUnreachableError, settings: Settings) -> We
             hint=f"See 'systemctl status {ROUTER_UNIT}'; if it was stopped, start it with 'weave relaunch'.",
         )
     try:
+        _check_docker(settings)
         router = lookup.find_our_container(settings, settings.router_container)
     except DockerError:
         return error

@@ -1,18 +1,22 @@
 from __future__ import annotations
 
+import socket
 import time
+from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
+from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
 
 from tests.fakes.docker_engine import FakeEngine
-from weave_cli.base.errors import RouterError
-from weave_cli.base.settings import read_settings
+from weave_cli.base.errors import DockerError, RouterError
+from weave_cli.base.settings import Settings, read_settings
 from weave_cli.deploy import router_call
 from weave_cli.deploy.router_call import RouterStoppedError, call_router, explain_unreachable
 from weave_cli.deploy.systemd.service_units import UNIT_HEADER
+from weave_cli.engine.connection import client
 from weave_cli.host.system import systemd
 from weave_cli.router_api.sync import RouterClient, RouterUnreachableError
 
@@ -104,3 +108,56 @@ def test_router_that_listens_elsewhere_is_not_waited_for(
     refused.__cause__ = ConnectionRefusedError()
     with pytest.raises(RouterUnreachableError):
         call_router(Mock(side_effect=[refused, "response"]), read_settings({}))
+
+
+@pytest.fixture
+def timeouts(monkeypatch: pytest.MonkeyPatch) -> list[float]:
+    """The time limit of each request to Docker. The requests themselves give up at once."""
+    limits: list[float] = []
+    get_sdk = client.get_sdk
+
+    def record(settings: Settings, timeout_s: float) -> object:
+        limits.append(timeout_s)
+        return get_sdk(settings, 0.01)
+
+    monkeypatch.setattr(client, "get_sdk", record)
+    return limits
+
+
+@pytest.fixture
+def hung_docker(tmp_path: Path) -> Iterator[Settings]:
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind(str(tmp_path / "docker.sock"))
+        listener.listen()
+        yield read_settings({"DOCKER_HOST": f"unix://{tmp_path}/docker.sock"})
+
+
+def refuse_first_calls(monkeypatch: pytest.MonkeyPatch, docker_age_s: float) -> Mock:
+    refused = RouterUnreachableError("unreachable")
+    refused.__cause__ = ConnectionRefusedError()
+    call = Mock(side_effect=[refused, refused, "response"])
+    monkeypatch.setattr(RouterClient, "find_domain", call)
+    monkeypatch.setattr(router_call, "list_processes", lambda: [Path("/proc/1")], raising=False)
+    monkeypatch.setattr(router_call, "read_name", lambda _: "dockerd", raising=False)
+    monkeypatch.setattr(router_call, "read_age", lambda _: docker_age_s, raising=False)
+    return call
+
+
+def test_a_hung_docker_delays_commands_only_briefly(
+    hung_docker: Settings, timeouts: list[float], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    call = refuse_first_calls(monkeypatch, docker_age_s=3600)
+    router_call.wait_for_router(hung_docker)
+    assert timeouts == [3]
+    with pytest.raises(RouterUnreachableError):
+        call_router(call, hung_docker)
+    with pytest.raises(DockerError, match="cannot reach Docker"):
+        router_call.is_router_down(hung_docker)
+    assert timeouts == [3] * 4
+
+
+@pytest.mark.usefixtures("timeouts")
+def test_the_router_is_waited_for_while_docker_starts(
+    hung_docker: Settings, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert call_router(refuse_first_calls(monkeypatch, docker_age_s=5), hung_docker) == "response"
