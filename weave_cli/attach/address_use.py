@@ -15,7 +15,7 @@ from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, PLUGIN_DRIVERS
 from weave_cli.base.reporter import Reporter
 from weave_cli.engine import lookup
 from weave_cli.engine.connection.client import Docker
-from weave_cli.engine.container_values import RunningContainer, read_endpoints, read_networks
+from weave_cli.engine.container_values import RunningContainer, read_endpoints, read_networks, read_row_name
 from weave_cli.engine.restarts.reconnection import prepare_reconnect
 from weave_cli.host.devices.guest import read_guest
 from weave_cli.host.netlink.netns import read_interfaces
@@ -66,7 +66,7 @@ def list_assigned_by_docker(client: Docker) -> Iterator[UsedAddress]:
                 yield UsedAddress(
                     cidr=Cidr(address, entry["IPPrefixLen"]),
                     owner=format_address(address),  # the plugin uses the address as the owner
-                    container=row["Names"][0].removeprefix("/"),
+                    container=read_row_name(row) or row["Id"][:12],
                     assigned_by=AddressSource.DOCKER,
                     network=network,
                     is_fixed=is_fixed,

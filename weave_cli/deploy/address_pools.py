@@ -26,6 +26,7 @@ from weave_cli.engine.connection.support import check_supported
 from weave_cli.engine.docker_network import list_subnets
 from weave_cli.engine.gateway_settings import STANDARD_MTU, HostSettings, choose_options, format_creation
 from weave_cli.host.netlink.routes import list_routes
+from weave_cli.net.chosen_ranges import PREFERRED_RANGE
 
 CONSEQUENCE: Final = "containers cannot start on a weave network that overlaps with it"
 
@@ -140,8 +141,11 @@ def list_next_subnets(info: Mapping[str, Any], routes: Iterable[str]) -> list[IP
 
 
 def list_pools(info: Mapping[str, Any]) -> list[str]:
-    """Return the IPv4 ranges from which Docker takes the subnets of its bridges."""
-    return [str(pool.base) for pool in _read_pools(info) or _BUILT_IN]
+    """Return the IPv4 ranges from which Docker may take the subnets of its bridges."""
+    ranges = [str(pool.base) for pool in _read_pools(info) or _BUILT_IN]
+    # Docker still uses a pool whose base it has forgotten, and a common one is 172.16.0.0/12.
+    is_incomplete = not all(row.get("Base") for row in info.get("DefaultAddressPools") or ())
+    return [*ranges, str(PREFERRED_RANGE)] if is_incomplete else ranges
 
 
 def _read_pools(info: Mapping[str, Any]) -> list[Pool]:
@@ -149,7 +153,10 @@ def _read_pools(info: Mapping[str, Any]) -> list[Pool]:
     for row in info.get("DefaultAddressPools") or ():
         # A base may be IPv6. After a reload, Docker 29.0 to 29.8 list empty ones.
         with suppress(ValueError):
-            pools.append(Pool(_parse(row["Base"]), row["Size"]))
+            base = _parse(row.get("Base") or "")
+            # Docker also starts with a size that no IPv4 subnet can have.
+            if (size := row.get("Size") or 0) <= base.max_prefixlen:
+                pools.append(Pool(base, size))
     return pools
 
 

@@ -75,7 +75,7 @@ def remove_probes(client: Docker, *, older_than: timedelta) -> None:
 def list_pools(bridge: NetworkRow | None, *, with_ipv6: bool) -> list[Pool]:
     """Return the IPAM pools of an inspected bridge."""
     pools = (bridge.get("IPAM", {}).get("Config") or ()) if bridge else ()
-    return [pool for pool in pools if with_ipv6 or "." in pool.get("Subnet", "")]
+    return [pool for pool in pools if with_ipv6 or ":" not in pool["Subnet"]]
 
 
 def has_our_ipv6(bridge: NetworkDetails) -> bool:

@@ -38,6 +38,7 @@ from weave_cli.engine.container_values import (
 )
 from weave_cli.engine.inspections import BUSY_AFTER_S, inspect_each
 from weave_cli.engine.managed_spec import ManagedPlugin, read_managed
+from weave_cli.engine.network_pools import clean_pools
 
 if TYPE_CHECKING:
     from weave_cli.engine.api_types import (
@@ -257,13 +258,14 @@ def read_image_environment(docker: Docker | Settings, name: str) -> tuple[str, .
 
 def list_network_rows(docker: Docker | Settings) -> list[NetworkRow]:
     """Return the rows of `docker network ls`. Docker does not call the plugin for this."""
-    return _list(docker, "networks", lambda api: api.networks())
+    rows = _list(docker, "networks", lambda api: api.networks())
+    return cast("list[NetworkRow]", list(map(clean_pools, rows)))
 
 
 def inspect_network(docker: Docker | Settings, name_or_id: str) -> NetworkDetails | None:
     """Inspect a network; None if it does not exist. Raises QueryError if the name is ambiguous."""
     details = _inspect(docker, f"network {name_or_id}", lambda api: api.inspect_network(name_or_id))
-    return cast("NetworkDetails | None", details)
+    return cast("NetworkDetails | None", details and clean_pools(details))
 
 
 def map_network_members(docker: Docker | Settings, name_or_id: str) -> Mapping[str, NetworkMember]:

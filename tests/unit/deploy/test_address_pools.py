@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from tests.advice import decided
-from weave_cli.deploy.address_pools import find_conflict
+from weave_cli.deploy.address_pools import find_conflict, list_next_subnets
 
 
 @pytest.mark.parametrize(
@@ -38,3 +38,9 @@ def test_a_pool_without_a_base_is_skipped() -> None:
     rows = [{"Base": "", "Size": 24}, {"Base": "10.32.0.0/16", "Size": 24}]
     assert find_conflict({"DefaultAddressPools": rows[:1]}, "10.32.0.0/12", [], by_weave=lambda: True) is None
     assert find_conflict({"DefaultAddressPools": rows}, "10.32.0.0/12", [], by_weave=lambda: True)
+
+
+@pytest.mark.parametrize("odd", [{}, {"Base": None, "Size": None}, {"Base": "10.9.0.0/16", "Size": 64}])
+def test_an_odd_pool_does_not_hide_the_others(odd: dict[str, object]) -> None:
+    info = {"DefaultAddressPools": [odd, {"Base": "10.8.0.0/24", "Size": 24}]}
+    assert list(map(str, list_next_subnets(info, []))) == ["10.8.0.0/24"]

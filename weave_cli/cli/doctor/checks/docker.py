@@ -94,7 +94,7 @@ def _check_range(client: Docker, weave_range: Cidr) -> Iterator[Finding]:
         return
     rows = network.get("IPAM", {}).get("Config") or ()
     ranges = (row.get("IPRange") or row.get("Subnet") or "" for row in rows)
-    docker_range = next((parse_cidr(text) for text in ranges if "." in text), None)
+    docker_range = next((parse_cidr(text) for text in ranges if text and ":" not in text), None)
     if docker_range is not None and docker_range.network.overlaps(weave_range.network):
         edit = f"Set fixed-cidr in {find_docker_service().config_file} to a subnet outside {weave_range}."
         yield warning(

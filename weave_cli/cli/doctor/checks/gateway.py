@@ -17,6 +17,7 @@ from weave_cli.engine import lookup
 from weave_cli.engine.api_types import NetworkDetails, NetworkMember
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.connection.errors import QueryError
+from weave_cli.engine.container_values import read_row_name
 from weave_cli.engine.gateway_settings import is_isolated_by_weave
 from weave_cli.host.devices.port_guard import HAIRPIN, ISOLATED, has_flag
 from weave_cli.host.firewall.docker_rules import DOCKER_RULES_LOST, has_lost_docker_rules
@@ -146,7 +147,7 @@ def _check_published_ports(client: Docker, endpoints: Mapping[str, NetworkMember
     if not _lacks_userland_proxy():
         return
     names = sorted(
-        row["Names"][0].removeprefix("/")
+        read_row_name(row)
         for row in lookup.list_container_rows(client)
         if row["Id"] in endpoints and any(port.get("PublicPort") for port in row.get("Ports") or ())
     )

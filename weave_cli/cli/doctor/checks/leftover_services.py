@@ -11,7 +11,7 @@ from weave_cli.base.names import PROJECT_LABEL
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, note
 from weave_cli.engine.connection.client import Docker
-from weave_cli.engine.container_values import read_labels
+from weave_cli.engine.container_values import read_labels, read_row_name
 from weave_cli.engine.lookup import list_container_rows
 from weave_cli.engine.restarts.restart_advice import advise_on_restart
 from weave_cli.router_api.container_records import ContainerRecord, parse_record
@@ -128,7 +128,7 @@ def _find_hidden(
 def _list_stopped(docker: Docker, service: DnsService) -> list[str]:
     labels = [f"{PROJECT_LABEL}={service['Project']}", f"{SERVICE_LABEL}={service['Service']}"]
     return sorted(
-        min(row["Names"], key=lambda name: name.count("/")).removeprefix("/")  # the others are links
+        read_row_name(row) or row["Id"][:12]
         for row in list_container_rows(docker, all=True, filters={"label": labels})
         if read_project(read_labels(row)) and row["State"] in ("created", "exited")
     )
