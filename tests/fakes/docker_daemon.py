@@ -76,7 +76,7 @@ class DockerDaemon(FakeEngine):
         self.slow_to_stop = set()
         #: The exit status of containers whose program ends at once, by name.
         self.exits_at_once = {}
-        #: The errors of all Join calls. Each costs a container its network on Docker 29.
+        #: The errors of all Join calls. Each costs a container its network on Docker 29.0 to 29.9.
         self.failed_joins = []
         self._kernel = kernel
         self._endpoints = defaultdict(dict)
@@ -96,6 +96,8 @@ class DockerDaemon(FakeEngine):
         name, driver = body["Name"], body.get("Driver") or "bridge"
         if name in ("bridge", "host", "none", "default"):
             raise RefusedError(403, f"operation is not permitted on predefined {name} network")
+        if name == "container" and not self.is_before("29.8"):
+            raise RefusedError(403, 'network name "container" is reserved and cannot be created')
         is_checked = body.get("CheckDuplicate") or not self.is_before_25
         if is_checked and any(row["Name"] == name for row in self.network_rows):
             raise RefusedError(409, f"network with name {name} already exists")
@@ -331,6 +333,7 @@ class DockerDaemon(FakeEngine):
 
     async def _join(self, container, row):
         settings = container.networks[row["Name"]]
+        former_id = settings["NetworkID"]
         settings["NetworkID"] = row["Id"]
         driver = row["Driver"]
         if driver == "null":
@@ -370,7 +373,10 @@ class DockerDaemon(FakeEngine):
                 container.stale_networks = {**container.networks, row["Name"]: settings | connected}
             else:
                 await self._try(driver, "NetworkDriver.Leave", ids)
-                del container.networks[row["Name"]]
+                if self.is_before("29.10"):
+                    del container.networks[row["Name"]]
+                else:
+                    settings["NetworkID"] = former_id
             await self._delete_endpoint(row, container)
             raise
         if driver not in _BUILT_IN:

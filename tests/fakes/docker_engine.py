@@ -123,11 +123,14 @@ class FakeEngine:
 
     @property
     def is_before_25(self) -> bool:
-        return is_older(self.info.get("ServerVersion", _VERSION), "25.0")
+        return self.is_before("25.0")
 
     @property
     def is_before_29(self) -> bool:
-        return is_older(self.info.get("ServerVersion", _VERSION), "29.0")
+        return self.is_before("29.0")
+
+    def is_before(self, version: str) -> bool:
+        return is_older(self.info.get("ServerVersion", _VERSION), version)
 
     def add_container(
         self, name: str, *, member_of: str = "", address: str = "", **fields: Any

@@ -43,7 +43,7 @@ _GATEWAY: Final = "com.docker.network.gateway"
 _ADDRESS_TYPE: Final = "RequestAddressType"
 _ENDPOINT_NAME: Final = "com.docker.network.endpoint.name"
 _SYSCTLS: Final = "com.docker.network.endpoint.sysctls"
-_FIRST_INTERFACE: Final = "eth0"
+_FIRST_INTERFACES: Final = ("eth0", f"{INTERFACE_PREFIX}0")
 _CONNECTED_ROUTE: Final = 1
 
 #: Docker's IDs have 64 hex digits. They become interface names, in which the kernel would expand `%d`.
@@ -297,7 +297,7 @@ def choose_name(reply: Reply, name: str) -> bool:
 
     Older engines ignore DstName. They append the lowest free number to DstPrefix, usually 0.
     """
-    if name != _FIRST_INTERFACE:  # if another network has that name already, an exact name fails the start
+    if name not in _FIRST_INTERFACES:  # if another network has that name, an exact name fails the start
         reply["InterfaceName"]["DstName"] = name
     if len(name) == 1 or not name.endswith("0"):
         return False

@@ -20,6 +20,8 @@ class Scenario(NamedTuple):
     """A script that follows that row's remedy, and prints `output` on weave."""
     since: str = "20.10"
     """The oldest engine to which it applies."""
+    differs_before: str = ""
+    """The first engine on which the difference is gone, if there is one."""
     elsewhere: str = ""
     """A script that starts containers first: on weave, on a second host."""
 
@@ -326,10 +328,11 @@ DIFFERENCES = {
         """NET=name=$NET,driver-opt=com.docker.network.endpoint.ifname=lan idle one
         works inside one ip link show lan""",
         "works",
-        difference="Compose's `interface_name` does not end in 0",
+        difference="Before Docker 29.8, Compose's `interface_name` does not end in 0",
         on_weave="fails",
         remedy="""NET=name=$NET,driver-opt=com.docker.network.endpoint.ifname=lan0 idle one
         works inside one ip link show lan0""",
+        differs_before="29.8",
         since="28",
     ),
     "another interface is named eth0": Scenario(

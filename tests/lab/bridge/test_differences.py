@@ -56,7 +56,8 @@ def run(host, kind, script):
 
 
 def list_mismatches(host, second_host, kind, name, scenario):
-    if kind == "weave" and scenario.difference:
+    is_resolved = scenario.differs_before and not is_older(host.engine.version, scenario.differs_before)
+    if kind == "weave" and scenario.difference and not is_resolved:
         checks = {scenario.script: scenario.on_weave, scenario.remedy: scenario.output}
     else:
         checks = {scenario.script: scenario.output}

@@ -27,14 +27,14 @@ def list_fixes(host):
 
 
 def test_a_port_that_is_in_use_costs_a_container_its_network(launched_host):
-    """Docker publishes the ports as a part of connecting the weave network."""
+    """Docker publishes the ports as a part of connecting the weave network. 29.10 keeps it again."""
     host = launched_host
     start(host, "holder", "--net=weave -p 8080:80")
     host.run(f"docker create --init --name web --net=weave -p 8080:80 {SLEEP}")
     assert "port is already allocated" in host.sh("docker start web").stderr
     host.run("docker stop -t 0 holder")
     fixes = list_fixes(host)
-    assert len(fixes) == is_29(host)
+    assert len(fixes) == (is_29(host) and is_older(host.engine.version, "29.10"))
     host.run(fixes[0] if fixes else "docker start web")
     assert address(host, "web") and host.run("docker port web")
     assert list_fixes(host) == []

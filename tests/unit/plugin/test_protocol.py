@@ -92,10 +92,11 @@ def test_an_interface_has_the_users_name(name: str, prefix: str, is_obeyed: bool
     assert reply["InterfaceName"] == {"SrcName": "vethwgebe371eb1", "DstPrefix": prefix, "DstName": name}
 
 
-def test_eth0_is_only_a_preference_because_another_network_may_have_it() -> None:
+@pytest.mark.parametrize("prefix", ["eth", "ethwe"])
+def test_a_usual_name_is_only_a_preference_because_another_network_may_have_it(prefix: str) -> None:
     reply = protocol.join_reply(ENDPOINT, multicast_route=None)
-    assert protocol.choose_name(reply, "eth0")
-    assert reply["InterfaceName"] == {"SrcName": "vethwgebe371eb1", "DstPrefix": "eth"}
+    assert protocol.choose_name(reply, f"{prefix}0")
+    assert reply["InterfaceName"] == {"SrcName": "vethwgebe371eb1", "DstPrefix": prefix}
 
 
 @pytest.mark.parametrize("name", ["a/b", "a b", "..", ".", "a:1", "%d", "sixteen_letters0", "\u00e9"])

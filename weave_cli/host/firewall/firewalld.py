@@ -147,7 +147,7 @@ def find_zone(device: str) -> str:
 def is_used_by_docker(docker_bridge: str) -> bool:
     """Whether Docker adds new bridges to its zone, judging by that zone and by its default bridge.
 
-    Docker does not if it has started before firewalld, or has failed to create the zone.
+    Docker does not if it has failed to create the zone or, up to 29.9, has started before firewalld.
     """
     with suppress(BusError), open_object(_NAME, _OBJECT) as firewalld:
         if firewalld is not None and _DOCKER_ZONE in firewalld.call(_ZONE_API, "getZones"):

@@ -172,3 +172,12 @@ def test_doctor_suspects_no_loss_on_an_older_engine(host):
     host.docker.run("web")
     host.docker.disconnect("weave", "web")
     assert diagnose(host) == {}
+
+
+def test_on_docker_29_10_doctor_names_only_what_an_earlier_engine_has_lost(host, monkeypatch):
+    host.launch()
+    for name, version in {"lost": "29.9.3", "kept": "29.10.0"}.items():
+        host.engine.info["ServerVersion"] = version
+        host.docker.create(name)
+        fail_in_join(host, monkeypatch, name)
+    assert list(diagnose(host).values()) == ["docker network connect weave lost && docker start lost"]

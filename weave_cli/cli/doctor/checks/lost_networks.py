@@ -1,8 +1,8 @@
-"""Names the containers from which Docker 29 has deleted a network, after it failed to connect them.
+"""Names the containers from which Docker 29.0 to 29.9 have deleted a network that failed to connect.
 
 Docker keeps no record of the deletion, but there are two traces: the error of the last start, and the network
 mode, which still names the container's first network. Another network of a container that has started since
-leaves no trace.
+leaves no trace. The loss outlasts an upgrade of Docker, but the error of a later engine means no loss.
 """
 
 from __future__ import annotations
@@ -25,14 +25,18 @@ from weave_cli.engine.network_references import find_network_id, read_by_name, r
 from weave_cli.router_api.discovery import SERVICE_LABEL
 
 _DELETES_SINCE: Final = "29.0"
+_KEEPS_SINCE: Final = "29.10"
 #: Docker adds the interface on docker_gwbridge, with the published ports, as a part of the same step.
 _FAILED_JOIN: Final = re.compile(r"NetworkDriver\.Join\b| on GW Network failed")
-_CAUSE: Final = "if connecting it fails at a start, Docker 29 deletes it, with its aliases and fixed address"
+_CAUSE: Final = (
+    "if connecting it fails at a start, Docker 29.0 to 29.9 delete it, with its aliases and fixed address"
+)
 
 
 def check_lost_networks(client: Docker, cut_off: Collection[tuple[str, str]] = ()) -> Iterator[Finding]:
     """cut_off: the projects and services that weave has disconnected on purpose."""
-    if is_older(read_engine_facts(client).version, _DELETES_SINCE):
+    version = read_engine_facts(client).version
+    if is_older(version, _DELETES_SINCE):
         return
     networks = list_network_rows(client)
     names = {network["Id"]: network["Name"] for network in networks}
@@ -47,7 +51,7 @@ def check_lost_networks(client: Docker, cut_off: Collection[tuple[str, str]] = (
         if (read_labels(row).get(PROJECT_LABEL), read_labels(row).get(SERVICE_LABEL)) in cut_off:
             continue
         missing = _find_missing(row, names, ours)
-        if missing or row["Id"] in failed:
+        if missing or (row["Id"] in failed and is_older(version, _KEEPS_SINCE)):
             yield _describe(row, missing, has_failed=row["Id"] in failed)
 
 
