@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 from collections.abc import Awaitable, Callable
 from typing import Final
 from weakref import WeakKeyDictionary
@@ -23,6 +24,10 @@ _MAX_DELAY_S: Final = 5.0
 _RECOVERY_S: Final = 60.0
 #: Fewer failures in a row may be one brief disturbance.
 _MIN_FAILURES: Final = 5
+
+
+class PermanentError(Exception):
+    """Ends a supervised task for good, because no restart can help. The task is still listed as failing."""
 
 
 class TaskFailures:
@@ -54,6 +59,13 @@ class TaskFailures:
         log.error(message, self.task, delay_s, text, exc_info=error if is_new else None)
         return delay_s
 
+    def give_up(self, error: PermanentError) -> None:
+        self.count = _MIN_FAILURES
+        self.error = str(error)
+        self.recovers_at = math.inf
+        _failed[self] = None
+        log.error("task '%s' has ended: %s", self.task, error)
+
 
 #: An ordered set of this process's tasks and timers that have failed, and still exist.
 _failed: WeakKeyDictionary[TaskFailures, None] = WeakKeyDictionary()
@@ -76,6 +88,9 @@ async def _restart_on_errors(name: str, run: Callable[[], Awaitable[object]]) ->
     failures = TaskFailures(name)
     try:
         while (error := await _run_once(run)) is not None:
+            if isinstance(error, PermanentError):
+                failures.give_up(error)
+                await asyncio.Event().wait()
             delay_s = failures.record(error)
             await asyncio.sleep(delay_s)
     finally:

@@ -14,9 +14,11 @@ from typing import TYPE_CHECKING, Final
 
 from docker.errors import NotFound
 
+from weave_cli.base.errors import DockerError
 from weave_cli.base.names import PLUGIN_DRIVERS, SWARM_DRIVER
 from weave_cli.engine import lookup
 from weave_cli.engine.connection.client import Docker, docker_errors, ignoring_error
+from weave_cli.engine.connection.errors import QueryError
 from weave_cli.engine.container_values import read_endpoints, read_networks, read_row_name
 from weave_cli.engine.docker_network import DockerNetwork, decode_network, encode_network
 from weave_cli.engine.lookup import list_container_rows, list_network_rows
@@ -26,6 +28,12 @@ if TYPE_CHECKING:
 
 #: Docker has no error code for this case, only this text.
 _NOT_CONNECTED: Final = "is not connected"
+#: An authorization plugin, whose policy may change, refuses with the same status.
+_RESERVED: Final = "is reserved and cannot be created"
+
+
+class ReservedNameError(DockerError):
+    """This version of Docker never creates a network of that name."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -130,9 +138,16 @@ def _select_stopped(members: Mapping[str, Mapping[str, str]], network: NetworkDe
 def create_network(client: Docker, network: DockerNetwork) -> bool:
     """Create a network; False if the name is taken. Docker calls the plugin."""
     is_created = False
-    with docker_errors(f"create network {network.name}"), ignoring_error(status=HTTPStatus.CONFLICT):
-        client.api.create_network(network.name, check_duplicate=True, **encode_network(network))
-        is_created = True
+    try:
+        with docker_errors(f"create network {network.name}"), ignoring_error(status=HTTPStatus.CONFLICT):
+            client.api.create_network(network.name, check_duplicate=True, **encode_network(network))
+            is_created = True
+    except QueryError as error:
+        if error.status == HTTPStatus.FORBIDDEN and _RESERVED in error.reason:
+            raise ReservedNameError(
+                f"this version of Docker reserves the network name {network.name}"
+            ) from error
+        raise
     return is_created
 
 

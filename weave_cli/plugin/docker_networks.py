@@ -14,12 +14,13 @@ from typing import Final
 from weave_cli.base.backoff import Backoff
 from weave_cli.base.errors import DockerError, RouterError
 from weave_cli.base.names import MESH_DRIVER, MULTICAST_OPTION
+from weave_cli.daemon.supervision import PermanentError
 from weave_cli.daemon.tasks import Tasks, in_thread
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.engine.connection.errors import QueryError
 from weave_cli.engine.docker_network import DockerNetwork
-from weave_cli.engine.networks import create_network, remove_network
+from weave_cli.engine.networks import ReservedNameError, create_network, remove_network
 from weave_cli.engine.restarts.reconnection import list_disconnected, list_stranded
 from weave_cli.engine.restarts.recreated_networks import Outcome, restore_containers
 from weave_cli.router_api.aio import AsyncRouterClient
@@ -118,6 +119,9 @@ class DefaultNetwork(NetworkKeeper):
             try:
                 await self._ensure_once(may_create=may_create)
                 return
+            except ReservedNameError as error:
+                remedy = "choose another one with 'weave relaunch --mesh-network-name=NAME'"
+                raise PermanentError(f"{error.message}; {remedy}") from error
             except (DockerError, RouterError) as error:
                 if may_create and isinstance(error, QueryError) and error.status in _REFUSALS:
                     raise  # a task that keeps failing is reported, which ends the wait of a launch

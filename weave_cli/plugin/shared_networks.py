@@ -19,7 +19,7 @@ from weave_cli.engine.attachments import Attachment, list_attachments, list_driv
 from weave_cli.engine.connection.client import read_info
 from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.engine.events import Event, NetworkEvent
-from weave_cli.engine.networks import create_network, remove_network
+from weave_cli.engine.networks import ReservedNameError, create_network, remove_network
 from weave_cli.engine.restarts.failed_starts import OUTDATED_NETWORK
 from weave_cli.engine.restarts.reconnection import list_missed_networks
 from weave_cli.host.netlink.ip_sockets import has_ipv6
@@ -207,6 +207,9 @@ class SharedNetworks(NetworkKeeper):
             try:
                 if name in wanted:  # otherwise the router may have lost its data
                     await self._apply(name, comparison.action, wanted[name], network)
+            except ReservedNameError as error:
+                self._warn_once(error.message)
+                copy = copy._replace(state=CopyState.NAME_RESERVED)
             except DockerError as error:
                 self._warn_once(f"network {name}: {error.message}")
                 copy = copy._replace(state=CopyState.FAILED, details=(error.message,))

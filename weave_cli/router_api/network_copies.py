@@ -29,6 +29,8 @@ class CopyState(StrEnum):
     BLOCKED = "blocked"
     """A conflict in which no further container may start."""
     NAME_TAKEN = "name-taken"
+    NAME_RESERVED = "name-reserved"
+    """The host's Docker does not create a network of this name."""
     WAITING = "waiting"
     """The host applies the definition only when its operator asks."""
     EXCLUDED = "excluded"

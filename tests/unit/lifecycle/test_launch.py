@@ -17,7 +17,7 @@ from tests.unit.lifecycle.plans import launch
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError, UsageError
 from weave_cli.base.settings import Settings, read_settings
-from weave_cli.deploy.config.host_config import HostConfig
+from weave_cli.deploy.config.host_config import HostConfig, write_config
 from weave_cli.deploy.config.launch_options import Component, LaunchOptions, make_launch_options
 from weave_cli.deploy.config.recovery import add_daemons
 from weave_cli.deploy.image import builder
@@ -157,6 +157,29 @@ def test_foreign_network_is_accepted_without_default_network(
     engine.add_network("other", "weavemesh")
     _launch(engine, settings, make_launch_options(mesh_network_name=name))
     assert list(engine.containers) == ["weave", "weaveplugin"]
+
+
+@pytest.mark.parametrize(
+    ("is_stored", "version", "exists", "is_refused"),
+    [
+        (False, "28.5.2", False, True),
+        (True, "29.7.2", False, False),
+        (True, "29.8.0", False, True),
+        (True, "29.8.0", True, False),
+    ],
+)
+def test_the_network_name_container_is_refused_only_if_it_is_new_or_impossible(
+    engine: FakeEngine, settings: Settings, is_stored: bool, version: str, exists: bool, is_refused: bool
+) -> None:
+    engine.info["ServerVersion"] = version
+    engine.on_start = lambda _: engine.add_network("container", "weavemesh")
+    if is_stored:
+        write_config(HostConfig().with_values("plugin", {"--mesh-network-name": "container"}))
+    if exists:
+        engine.add_network("container", "weavemesh")
+    with pytest.raises(UsageError, match="reserves the network name") if is_refused else nullcontext():
+        _launch(engine, settings, make_launch_options(mesh_network_name="container"))
+    assert bool(engine.containers) != is_refused
 
 
 def test_running_plugin_is_left_alone_and_other_options_reported(

@@ -50,7 +50,7 @@ from weave_cli.net.container_isolation import ISOLATE_CONTAINERS
 from weave_cli.net.ip_ranges import format_ip_ranges, parse_ip_ranges
 from weave_cli.net.ipv6 import parse_subnet6
 from weave_cli.net.network_config import parse_config, with_default_multicast
-from weave_cli.net.reserved_networks import check_not_reserved
+from weave_cli.net.reserved_networks import check_new_name
 from weave_cli.router_api import network_calls
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 from weave_cli.router_api.exposures import EXPOSED
@@ -73,7 +73,7 @@ def create(
     isolate_containers: bool,
     opt: tuple[str, ...],
 ) -> NetworkEntry:
-    check_not_reserved(name)
+    check_new_name(name)
     by_family = {6 if is_ipv6(cidr) else 4: cidr for cidr in subnet}
     if len(by_family) < len(set(subnet)):
         raise UsageError("--subnet is repeated with different values", hint="Give one per address family.")

@@ -21,7 +21,7 @@ from weave_cli.engine.api_types import NetworkRow
 from weave_cli.engine.docker_network import list_subnets
 from weave_cli.net.network_definition import Definition
 from weave_cli.net.only_networks import NETWORK_NAME, format_option
-from weave_cli.net.reserved_networks import check_not_reserved
+from weave_cli.net.reserved_networks import check_new_name
 
 _ISOLATED_DRIVERS: Final = ("bridge", "overlay")
 #: A weave network behaves like a bridge with these options.
@@ -135,7 +135,8 @@ def check_networks(
 ) -> None:
     """Raise UsageError unless all networks can be used. local: Docker's. listed: by `--only-networks`."""
     for network in networks:
-        check_not_reserved(network.name)
+        if network.name not in shared:
+            check_new_name(network.name)
         if not _is_usable(network.name):
             raise ProjectError(f"a shared network cannot be named {network.name}", hint="Rename the project.")
         if network.name in shared and (setting := _find_difference(network, shared[network.name])):

@@ -48,6 +48,7 @@ from weave_cli.lifecycle.checks.router import (
 from weave_cli.lifecycle.local_host import Host
 from weave_cli.net.addresses import split_target
 from weave_cli.net.only_networks import parse_only_networks
+from weave_cli.net.reserved_networks import check_new_name, is_refused_by
 
 _DOCKER_UNIT: Final = "docker.service"
 _USE_LAUNCH_HINT: Final = "Use 'weave launch' instead, whose containers Docker starts at boot"
@@ -138,7 +139,7 @@ def check_daemon(
     active = [instance.values for instance in state.list_instances(component) if not instance.is_stopped]
     options, effective = expand_values(config.values(component), settings)
     if component == "plugin":
-        _check_network(client, config.network_name, reporter)
+        _check_network(client, config.network_name, state.config.network_name, reporter)
     elif component == "proxy":
         config = config.with_values(
             "proxy", resolve_proxy(client, config.values("proxy"), settings, reporter)
@@ -213,9 +214,16 @@ def _list_ports(component: Component, values: Values, settings: Settings) -> Ite
         )
 
 
-def _check_network(client: Docker, name: str, reporter: Reporter) -> None:
-    """Refuse a network name that another driver uses: the plugin would wait for it forever."""
+def _check_network(client: Docker, name: str, stored_name: str, reporter: Reporter) -> None:
+    """Refuse a name that Docker reserves or another driver uses: the plugin would wait for it forever."""
     existing = networks.list_named(client, name)
+    if not existing and name != stored_name:
+        check_new_name(name)
+    elif not existing and is_refused_by(client.facts.version, name):
+        raise UsageError(
+            f"cannot launch the plugin: this version of Docker reserves the network name {name}",
+            hint="Choose another name with --mesh-network-name.",
+        )
     for network in existing:
         reference = name if len(existing) == 1 else network.id[:12]
         if network.driver not in PLUGIN_DRIVERS:

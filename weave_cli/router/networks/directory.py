@@ -28,6 +28,7 @@ from weave_cli.net.network_definition import (
 from weave_cli.net.network_limit import list_subnets
 from weave_cli.net.networks import derive_isolated_network
 from weave_cli.net.only_networks import describe_unlisted
+from weave_cli.net.reserved_networks import check_new_name
 from weave_cli.net.unsupported_options import check_supported
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.definitions import (
@@ -249,6 +250,7 @@ class NetworkDirectory:
                 f"network {name} already exists, with subnet {known.subnet}",
                 hint=f"To use it on this host, run 'weave network wait {name}'.",
             )
+        check_new_name(name)
         if not self._channel.has_room(name, self._clock()):
             raise UsageError(
                 f"cannot create network {name}: {MAX_NETWORKS} names are in use, including those of removed"

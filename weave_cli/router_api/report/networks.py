@@ -58,6 +58,7 @@ _REASONS: Final[dict[str, str]] = {
     CopyState.CONFLICT: "runs containers on a conflicting definition",
     CopyState.BLOCKED: "runs containers on a conflicting definition, and starts no new ones",
     CopyState.NAME_TAKEN: "has a local network of that name",
+    CopyState.NAME_RESERVED: "has a version of Docker that reserves that name",
     CopyState.WAITING: "is waiting for its operator to accept it",
     CopyState.EXCLUDED: "does not list it in --only-networks",
     CopyState.ORPHANED: "runs containers on it, although it was removed",

@@ -164,6 +164,7 @@ def test_invalid_ip_range_is_refused_before_any_request(capsys, options, message
         ("shop", "weave", "already exists in the mesh, with subnet 10.48.0.0/24", False),
         ("weave", "weavemesh", "already exists in Docker", False),
         ("bridge", "bridge", "Docker reserves", False),
+        ("container", "bridge", "Docker reserves", False),
         ("mine", "bridge", "already exists in Docker", True),
     ],
 )

@@ -128,6 +128,7 @@ def check(config, definition=None, local=(), name="shop", listed=()):
         (({}, None, [{"Name": "shop"}]), "local network shop"),
         ((_SUBNET, None, [{"Name": "old", **_OVERLAP}]), "local network old"),
         (({}, None, (), "weave"), "cannot be named"),
+        (({}, None, (), "container"), "Docker reserves"),
         (({}, None, (), "shop", ["blog"]), "does not list shop"),
     ],
 )
@@ -151,3 +152,7 @@ def test_two_hosts_may_create_a_network_at_once(mocker, is_shared_meanwhile):
     with nullcontext() if is_shared_meanwhile else pytest.raises(UsageError, match="failed"):
         networks.provide(Network("default", "shop", {}), None, exists=False)
     assert wait.called == is_shared_meanwhile
+
+
+def test_a_project_keeps_its_shared_network_named_container():
+    check({}, {}, name="container")

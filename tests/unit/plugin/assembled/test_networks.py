@@ -7,6 +7,7 @@ from unittest.mock import patch
 import pytest
 
 from tests.fakes.docker_commands import RefusedError
+from weave_cli.base.errors import WeaveError
 from weave_cli.base.names import ISOLATED_OPTION
 from weave_cli.net.container_isolation import ISOLATE_CONTAINERS
 from weave_cli.router_api import network_calls
@@ -238,3 +239,48 @@ def test_a_removal_that_has_succeeded_is_not_repeated(host):
     host.ask_router(ensure_isolated_network(shop.key))
     host.wait(10)
     assert bridge in host.kernel.links
+
+
+def count_creations(host):
+    return patch.object(host.engine, "create_network", wraps=host.engine.create_network)
+
+
+def test_a_default_network_named_container_works_until_docker_refuses_it(host, caplog):
+    host.start_router()
+    host.start_plugin("--mesh-network-name=container")
+    host.wait(2)
+    host.engine.info["ServerVersion"] = "29.8.0"
+    assert host.docker.list_networks("container") and not host.report().get("FailingTasks")
+    with count_creations(host) as creations:
+        host.docker.prune_networks()
+        host.wait(300)
+    assert creations.call_count == 1
+    (task,) = (row for row in host.report()["FailingTasks"] if row["Daemon"] == "plugin")
+    assert "reserves the network name container" in task["Error"] and "--mesh-network-name" in task["Error"]
+    caplog.clear()
+
+
+def test_a_shared_network_named_container_works_until_docker_refuses_it(host):
+    host.launch()
+    with pytest.raises(WeaveError, match="reserves the network name"):
+        host.create_network("container")
+    with patch("weave_cli.router.networks.directory.check_new_name"):  # as in an earlier release
+        host.create_network("container")
+    host.wait(2)
+    host.engine.info["ServerVersion"] = "29.8.0"
+    assert host.docker.list_networks("container") and not host.report().get("NetworkProblems")
+    host.docker.remove_network("container")
+    host.create_network("shop")
+    host.wait(60)
+    with count_creations(host) as creations:
+        host.wait(300)
+    assert creations.call_count == 0 and host.docker.list_networks("shop")
+    assert [row["State"] for row in host.report()["NetworkProblems"]] == ["name-reserved"]
+
+
+def test_a_new_subnet_avoids_the_preferred_range_while_docker_hides_its_pools(host):
+    host.engine.info["DefaultAddressPools"] = [{"Base": "", "Size": 24}]
+    host.launch()
+    host.create_network("shop")
+    host.wait(2)
+    assert list_subnets(host, "shop")[0].startswith("10.")

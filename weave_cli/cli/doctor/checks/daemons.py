@@ -334,6 +334,6 @@ def check_tasks(context: CheckContext) -> Iterator[Finding]:
         yield warning(
             "daemons.task",
             f"the {daemon}'s task '{entry['Task']}' keeps failing: {entry['Error']}",
-            why="its work is not done, although it is restarted every few seconds",
-            fix=log + advise("shows the traceback; this warning ends a minute after the last failure"),
+            why="its work is not done",
+            fix=log + advise("shows the cause; this warning ends a minute after the task has recovered"),
         )

@@ -24,6 +24,7 @@ _CONSEQUENCES: Final[dict[str, str]] = {
     CopyState.CONFLICT: "those containers may not reach the ones on other hosts",
     CopyState.BLOCKED: "those containers lack the network's restrictions, or may duplicate its addresses",
     CopyState.NAME_TAKEN: "containers there join the local network, and do not reach the ones on other hosts",
+    CopyState.NAME_RESERVED: "no container there can join the network",
     CopyState.WAITING: "until then, containers there may not reach the ones on other hosts",
     CopyState.ORPHANED: "those containers cannot start again",
 }
@@ -62,4 +63,6 @@ def _advise(client: Docker | None, problem: NetworkProblem) -> Fix:
         if problem["IsLocal"] and client:
             return advise_on_update(client, problem)
         return advise(f"on {host}:", fix.command) if fix.commands and not problem["IsLocal"] else fix
+    if problem["State"] == CopyState.NAME_RESERVED:
+        return advise("move its containers on all hosts to a network with another name, and then remove it")
     return advise(f"check Docker and the plugin's log on {host}; the plugin keeps trying")
