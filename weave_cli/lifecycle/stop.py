@@ -13,7 +13,14 @@ from itertools import chain
 
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError, WeaveError
-from weave_cli.base.names import PROXY_CONTAINER, TAP_DEVICE, WAIT_TIMEOUT_S, image_name
+from weave_cli.base.names import (
+    GLOBAL_DRIVER,
+    PROXY_CONTAINER,
+    SHARED_LABEL,
+    TAP_DEVICE,
+    WAIT_TIMEOUT_S,
+    image_name,
+)
 from weave_cli.base.plan import PlannedAction, removal, removals
 from weave_cli.deploy.builds import is_outdated
 from weave_cli.deploy.config.host_config import HostConfig, write_config
@@ -26,6 +33,8 @@ from weave_cli.deploy.host_state import HostState
 from weave_cli.deploy.image.builder import find_image
 from weave_cli.deploy.observation import describe_foreign, find_component, observe_processes
 from weave_cli.engine import lookup, networks
+from weave_cli.engine.attachments import list_attachments, list_driver_networks
+from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.container_values import OurContainer
 from weave_cli.engine.networks import WeaveNetwork
 from weave_cli.lifecycle.executor import execute
@@ -37,6 +46,7 @@ from weave_cli.lifecycle.operations.swarm_plugin import (
 )
 from weave_cli.lifecycle.session import Session
 from weave_cli.lifecycle.steps import Step
+from weave_cli.net.reserved_networks import is_refused_by
 
 
 def observe_for_removal(session: Session) -> HostState:
@@ -98,7 +108,7 @@ def _plan_daemon(session: Session, state: HostState, name: Component) -> Iterato
 
 
 def _plan_plugin(session: Session, state: HostState) -> Iterator[Step]:
-    """Remove the plugin, and its default network if that is unused."""
+    """Remove the plugin, and the unused networks that it creates again at its next start."""
     managed, in_use = find_stoppable(session.client)
     if managed is None and not state.find_running("plugin"):
         session.reporter.notice("Plugin is not running.", NoticeCode.NOT_RUNNING)
@@ -169,7 +179,7 @@ def _plan_plugin_removal(session: Session, plugins: list[OurContainer], network_
     for network in networks.list_default_networks(session.client, network_name):
         if network.describe_members():
             session.reporter.notice(_explain_kept_network(network), NoticeCode.NETWORK_KEPT)
-        else:
+        elif _is_spare(session.client, network):
             actions.append(removal("network", network.name))
     if any(plugin.is_running for plugin in plugins):
         yield Step(remove_network, network_name).showing(actions)
@@ -177,11 +187,43 @@ def _plan_plugin_removal(session: Session, plugins: list[OurContainer], network_
     yield from map(plan_removal, plugins)
     # A plugin that died left its network; one that was just starting may have created it only now.
     yield Step(remove_network, network_name, needs_fallback=True).showing(actions)
+    # A running plugin would create these again at once.
+    if copies := _list_unused_copies(session.client):
+        yield Step(remove_copies).showing([removal("network", network.name) for network in copies])
+
+
+def _list_unused_copies(client: Docker) -> list[WeaveNetwork]:
+    """Return Docker's copies of shared networks that no container needs, not even one that has never run."""
+    rows = list_driver_networks(client)
+    names = {
+        row.name for row in rows if row.driver == GLOBAL_DRIVER and row.labels.get(SHARED_LABEL) == row.name
+    }
+    if not names:
+        return []
+    names -= {attachment.network for attachment in list_attachments(client, rows, names)}
+    ids = {row.id for row in rows if row.name in names and SHARED_LABEL in row.labels}
+    return [
+        network
+        for network in networks.list_our_networks(client)
+        if network.id in ids and _is_spare(client, network)
+    ]
+
+
+def _is_spare(client: Docker, network: WeaveNetwork) -> bool:
+    """Whether the network is unused, and Docker could create it again."""
+    return not network.describe_members() and not is_refused_by(client.facts.version, network.name)
+
+
+def remove_copies(session: Session) -> None:
+    """Otherwise a prune would wait 45 s for the missing plugin at each of them."""
+    with session.host.serve_fallback():
+        for network in _list_unused_copies(session.client):
+            _remove_or_warn(session, network, needs_fallback=False)
 
 
 def remove_network(session: Session, name: str, *, needs_fallback: bool = False) -> None:
     for network in networks.list_default_networks(session.client, name):
-        if not network.describe_members():
+        if _is_spare(session.client, network):
             _remove_or_warn(session, network, needs_fallback=needs_fallback)
 
 

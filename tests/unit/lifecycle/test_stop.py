@@ -14,6 +14,7 @@ from tests.unit.lifecycle.plans import (
     plan_stop_plugin,
     plan_stop_router,
 )
+from weave_cli.base.names import SHARED_LABEL
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.deploy.own_containers import NameInUseError
 
@@ -134,3 +135,39 @@ def test_stop_keeps_the_network_of_a_stopped_container(engine: FakeEngine, setti
         "Network weave stays: stopped containers would not start without it: db, job, web."
     ]
     assert len(engine.networks) == 1 and "remove spec" not in engine.calls
+
+
+def add_copy(engine: FakeEngine, name: str) -> str:
+    return engine.add_network_row(f"network-{name}", "weave", name=name, labels={SHARED_LABEL: name})
+
+
+def test_stop_removes_unused_copies_of_shared_networks(engine: FakeEngine, settings: Settings) -> None:
+    engine.add_ours("weaveplugin")
+    add_copy(engine, "shop")
+    engine.add_container("db", status="exited", member_of=add_copy(engine, "blog"))
+    engine.add_network("mine", "weave")
+    assert "remove network shop" in dry_run(plan_stop_plugin, engine, settings)
+    apply(plan_stop_plugin, engine, settings)
+    assert engine.calls[1:5] == [
+        "remove weaveplugin",
+        "start fallback",
+        "remove network shop",
+        "stop fallback",
+    ]
+    assert [network.name for network in engine.networks.values()] == ["blog", "mine"]
+
+
+@pytest.mark.parametrize("is_shared", [False, True])
+@pytest.mark.parametrize(("version", "stays"), [("29.7.2", False), ("29.8.0", True)])
+def test_stop_keeps_a_network_that_docker_would_not_create_again(
+    engine: FakeEngine, settings: Settings, version: str, stays: bool, is_shared: bool
+) -> None:
+    engine.info["ServerVersion"] = version
+    if is_shared:
+        engine.add_ours("weaveplugin")
+        add_copy(engine, "container")
+    else:
+        engine.add_ours("weaveplugin", command=["x", "--mesh-network-name=container"])
+        engine.add_network("container", "weavemesh")
+    apply(plan_stop_plugin, engine, settings)
+    assert bool(engine.networks) == stays

@@ -16,8 +16,9 @@ def stop(*, dry_run: bool) -> None:
     Stops the router, plugin and proxy. It is not an error if nothing is running.
 
     Containers keep their interfaces and addresses, and those on this host can still reach each other.
-    weaveDNS and the overlay 'sleeve' stop at once, and all other traffic to other hosts after a minute. The
-    Docker network 'weave' is removed unless a container, running or stopped, is attached to it.
+    weaveDNS and the overlay 'sleeve' stop at once, and all other traffic to other hosts after a minute.
+    The network 'weave' and this host's copies of shared networks are removed from Docker until the next
+    launch, except those to which a running or stopped container is attached.
 
     'weave launch --resume' starts the daemons again, with the same options and the installed build of weave.
     Without systemd services, so does 'docker start weave', but with the build that ran before.
@@ -43,7 +44,8 @@ def stop_router(*, dry_run: bool) -> None:
 def stop_plugin(*, dry_run: bool) -> None:
     """Stop the network plugin only.
 
-    Also removes the Docker network 'weave' and disables the managed plugin, unless they are in use.
+    Also removes the network 'weave' and this host's copies of shared networks from Docker, and disables the
+    managed plugin, unless they are in use.
     """
     from weave_cli.cli.launch import stop_actions
 
