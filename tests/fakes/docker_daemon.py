@@ -373,10 +373,12 @@ class DockerDaemon(FakeEngine):
                 container.stale_networks = {**container.networks, row["Name"]: settings | connected}
             else:
                 await self._try(driver, "NetworkDriver.Leave", ids)
-                if self.is_before("29.10"):
+                if self.is_before("29.10") or container.is_running:
                     del container.networks[row["Name"]]
                 else:
                     settings["NetworkID"] = former_id
+                    if not former_id:  # the cleanup finds it by its name
+                        self._report_network("disconnect", row, container=container.id)
             await self._delete_endpoint(row, container)
             raise
         if driver not in _BUILT_IN:

@@ -62,11 +62,11 @@ _OUTAGES: Final[Mapping[Part, re.Pattern[str]]] = {
 }
 #: Only a command that uses the proxy can notice its outage.
 _PROXY_DOWN: Final = _any_of(rf"{_CANNOT_CONNECT}.*weave\.sock")
-#: `weave stop` removes the network `weave` unless a container runs on it.
-_NO_DEFAULT_NETWORK: Final = _any_of(
-    r"network (weave|[0-9a-f]{64}) not found",
-    r"could not find a network matching network mode weave\b",
-    r"unknown network weave id ",
+#: `weave stop` removes the networks that no container needs.
+_NO_UNUSED_NETWORK: Final = _any_of(
+    r"network \S+ not found",
+    r"could not find a network matching network mode ",
+    r"unknown network \S+ id ",
 )
 #: The plugin applies a change of a network to Docker.
 _NOT_APPLIED: Final = _any_of(r"network (\S+) was (?:created in|removed from) the mesh, but Docker on this")
@@ -178,7 +178,7 @@ def _is_own_host_down(step: Step, error: str, circumstances: Circumstances) -> b
     stopped = {part for other in circumstances.steps if other.host == step.host for part in other.stops}
     if Part.PROXY in stopped and "weave.sock" in step.command and _PROXY_DOWN.search(error):
         return True
-    if Part.DEFAULT_NETWORK in stopped and _NO_DEFAULT_NETWORK.search(error):
+    if Part.UNUSED_NETWORKS in stopped and _NO_UNUSED_NETWORK.search(error):
         return True
     if stopped & {Part.PLUGIN, Part.ROUTER} and _NOT_APPLIED.search(error):
         return True

@@ -103,7 +103,7 @@ class Part(Enum):
     PROXY = auto()
     PLUGIN = auto()
     ROUTER = auto()
-    DEFAULT_NETWORK = auto()
+    UNUSED_NETWORKS = auto()
     ENGINE = auto()
     POWER = auto()
 
@@ -114,7 +114,7 @@ _STOPS: Final[Mapping[str, frozenset[Part]]] = {
     r"kill .* weaveproxy\)": frozenset({Part.PROXY}),
     r"kill .* weaveplugin\)": frozenset({Part.PLUGIN}),
     r"kill .* weave\)|separate": frozenset({Part.ROUTER}),
-    r"relaunch|lose-volume(-only)?|expire-cut|weave stop.*": _DAEMONS | {Part.DEFAULT_NETWORK},
+    r"relaunch|lose-volume(-only)?|expire-cut|weave stop.*": _DAEMONS | {Part.UNUSED_NETWORKS},
     r"(kill|restart)-engine": _DAEMONS | {Part.ENGINE},
     r"(stop-)?(prune-)?reboot|copy": _DAEMONS | {Part.ENGINE, Part.POWER},
     r"expire-off": frozenset(Part),
