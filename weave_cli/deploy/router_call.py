@@ -7,8 +7,6 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Final, TypeVar
 
-import requests
-
 from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import DockerError, RouterError, WeaveError
@@ -19,7 +17,7 @@ from weave_cli.deploy.start_advice import read_start_advice
 from weave_cli.deploy.systemd.service_units import ROUTER_UNIT
 from weave_cli.deploy.systemd.services import are_installed, find_service, has_just_started
 from weave_cli.engine import lookup
-from weave_cli.engine.connection.client import docker_api
+from weave_cli.engine.connection.client import docker_api, is_timeout
 from weave_cli.engine.container_values import RESUMER, OurContainer
 from weave_cli.host.system.dockerd import PROGRAM as DOCKERD
 from weave_cli.router_api.sync import (
@@ -89,7 +87,7 @@ def _wait_if_starting(error: RouterUnreachableError, settings: Settings, deadlin
             router = lookup.find_our_container(settings, settings.router_container)
         except DockerError as failure:
             # At boot, Docker starts its containers before it responds to any request.
-            return isinstance(failure.__cause__, TimeoutError | requests.Timeout) and _is_docker_new()
+            return is_timeout(failure.__cause__ or failure) and _is_docker_new()
     if router is None or _has_other_port(router, settings.http_address):
         return False
     is_activating = router.is_service and router.status == "restarting" and not router.restart_count

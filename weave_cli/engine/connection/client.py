@@ -188,9 +188,14 @@ def docker_api(
             raise
 
 
+def is_timeout(error: BaseException) -> bool:
+    """Whether this error of the SDK means that Docker did not respond in time."""
+    return isinstance(unwrap_error(error), TimeoutError | requests.Timeout)
+
+
 def _connection_error(action: str, error: BaseException) -> DockerError:
     """Return the error for a request that got no valid response."""
-    if isinstance(unwrap_error(error), TimeoutError | requests.Timeout):
+    if is_timeout(error):
         return DockerError(
             f"cannot {action}: Docker did not respond within {_RESPONSE_TIMEOUT_S} s",
             hint="Docker may be waiting for a missing network plugin: see the engine's log.",
