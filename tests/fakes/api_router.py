@@ -114,13 +114,16 @@ def report_node(
         finder=SimpleNamespace(list_departed=set, nat=SimpleNamespace(report=list)),
         contacts=SimpleNamespace(unreachable=lambda: unreachable, list_silent=list, list_refused=list),
         monitor=SimpleNamespace(outages=SimpleNamespace(report=lambda now: None)),
+        find_udp_source=lambda conn_id: "",
         listen_address=SimpleNamespace(missing=""),
         guard=SimpleNamespace(conflicts=NameConflicts(US, uid=1, since=0)),
         runner=SimpleNamespace(
             terminations=0,
             is_encrypted=lambda conn_id: False,
             round_trip_us=lambda conn_id: 310,
-            transport=SimpleNamespace(old_password_users=lambda: None),
+            transport=SimpleNamespace(
+                old_password_users=lambda: None, unknown_routers=SimpleNamespace(report=lambda now: [])
+            ),
         ),
     )
     datapath: Any = SimpleNamespace(

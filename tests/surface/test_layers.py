@@ -256,6 +256,8 @@ PURE = (
     "weave_cli.router.networks.internal_dns_tcp",
     "weave_cli.router.peers.address_book",
     "weave_cli.router.peers.inquiry_messages",
+    "weave_cli.router.peers.other_addresses",
+    "weave_cli.router.peers.unknown_routers",
     "weave_cli.router.store.formats",
     "weave_cli.router.wire",
     "weave_cli.router_api.container_calls",

@@ -25,7 +25,6 @@ from weave_cli.router.datapath.overlay_connections import OverlayConnections
 from weave_cli.router.datapath.subsystem import DataPathSubsystem
 from weave_cli.router.mesh.dialling.schedule import TargetStatus
 from weave_cli.router.mesh.node import MeshNode
-from weave_cli.router.peers.mesh_runner import MeshRunner
 from weave_cli.router.peers.subsystem import PeersSubsystem
 from weave_cli.router.wire.intro import MAX_PROTOCOL_VERSION
 from weave_cli.router_api.report.connections import format_failure
@@ -92,7 +91,7 @@ def _router(context: RouterContext, peers: PeersSubsystem, datapath: DataPathSub
             for name in sorted(peer.name for peer in node.peers())
         ],
         "Connections": [
-            *_list_connections(context, peers.runner, overlays),
+            *_list_connections(context, peers, overlays),
             *_list_targets(node, peers.finder.list_departed(), now, context.to_unix),
         ],
         "TerminationCount": peers.runner.terminations,
@@ -125,6 +124,8 @@ def _router(context: RouterContext, peers: PeersSubsystem, datapath: DataPathSub
     }
     if peers.listen_address.missing:
         report["MissingAddress"] = peers.listen_address.missing
+    if unknown := peers.runner.transport.unknown_routers.report(now):
+        report["UnknownRouters"] = unknown
     if outages := peers.monitor.outages.report(now):
         report["Outages"] = outages
     if behind_nat := peers.finder.nat.report():
@@ -147,8 +148,9 @@ def _router(context: RouterContext, peers: PeersSubsystem, datapath: DataPathSub
 
 
 def _list_connections(
-    context: RouterContext, runner: MeshRunner, overlays: OverlayConnections
+    context: RouterContext, peers: PeersSubsystem, overlays: OverlayConnections
 ) -> Iterator[LocalConnection]:
+    runner = peers.runner
     has_password = context.options.password_file is not None
     for connection in context.node.connections():
         conn_id = connection.conn_id
@@ -180,6 +182,8 @@ def _list_connections(
             entry["Fallback"] = {**fallback, "Reason": escape_line(fallback["Reason"])}
         if overlays.is_only_sleeve_down(conn_id):
             entry["SleeveDown"] = True
+        if udp_source := peers.find_udp_source(conn_id):
+            entry["UdpSource"] = udp_source
         yield entry
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from tests.unit.formats.format import NOW, ONE, TWO, json_message, router_texts
 from weave_cli.router.discovery.consent import Consent
+from weave_cli.router.peers.other_addresses import OTHER_ADDRESSES_KEY, OtherAddresses
 from weave_cli.router.placements.channel import Entry, Greeting, Update, decode_update
 from weave_cli.router.placements.subsystem import load_placements, save_placements
 from weave_cli.router.store.database import Store
@@ -46,6 +47,11 @@ SINCE_0_12 = {
     # shared-prefixes.json has the same document.
     "stored label prefixes": router_texts(
         ("traefik.", "homepage."), lambda store, value: Consent(store, None).replace(value), _load_prefixes
+    ),
+    "stored other addresses": router_texts(
+        OtherAddresses({TWO: {"ipv4": ("192.0.2.2", "2001:db8::2"), "ipv6": ("2001:db8::2",)}}),
+        lambda store, value: store.save_text(OTHER_ADDRESSES_KEY, value.encode()),
+        lambda store: OtherAddresses.decode(store.find_text(OTHER_ADDRESSES_KEY) or ""),
     ),
     "stored placements": router_texts(
         (HostPlacements(placements=(_OWN,), cut_offs=_CUT_OFFS), _ENTRIES),

@@ -41,7 +41,12 @@ from weave_cli.host.firewall.probes import (
     probe_ports,
 )
 from weave_cli.host.firewall.program_names import find_omitted_suffix
-from weave_cli.host.firewall.recorded_facts import has_spare_dns_port, read_peer_sources, with_router_facts
+from weave_cli.host.firewall.recorded_facts import (
+    has_spare_dns_port,
+    read_peer_sources,
+    read_sleeve_senders,
+    with_router_facts,
+)
 from weave_cli.host.firewall.rules import NAT
 from weave_cli.host.firewall.saved_rules import find_save_problem
 from weave_cli.host.netlink.interfaces import find_interface_address
@@ -82,6 +87,7 @@ def read_firewall(context: CheckContext, *, checks_rules: bool = True) -> Firewa
         mesh_port=context.port,
         clear_sources=context.clear_sources,
         peer_sources=read_peer_sources(listing, listing6),
+        sleeve_senders=read_sleeve_senders((*listing, *listing6)),
         dns_listen_address=find_guarded_address(context.report, listing),
         uses_spare_dns_port=has_spare_dns_port(listing),
     )

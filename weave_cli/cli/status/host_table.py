@@ -69,7 +69,7 @@ def draw_hosts(
         yield f"{len(healthy)} {'more' if listed else 'other'} hosts: {_describe_healthy(healthy)}"
     for loss in describe_losses(report, hosts)[:_MAX_PROBLEMS]:
         yield from wrap_prose(escape_line(loss), width)
-    if refusing := next((host for host in hosts if host.refuses_address), None):
+    if refusing := next((host for host in hosts if host.refuses_address or host.may_have_moved), None):
         yield from wrap_prose("To fix it:", width, refusing.fix)
     for note in filter(None, (*list_notes(hosts), describe_versions(report))):
         yield from _draw_remark("note:", note, width)
@@ -99,7 +99,8 @@ def _draw_remark(label: str, text: str, width: int) -> Iterable[str]:
 
 
 def draw_connections(report: Report, *, width: int, colour: bool = False) -> Iterator[str]:
-    silent = {host.key: host for host in list_hosts(report) if host.state is HostState.NOT_RESPONDING}
+    hosts = list_hosts(report)
+    silent = {host.key: host for host in hosts if host.state is HostState.NOT_RESPONDING or host.is_silent}
     rows = [("   ADDRESS", "STATE", "SINCE", "")]
     for connection in report["Router"]["Connections"]:
         state = connection["State"]
@@ -120,7 +121,7 @@ def draw_connections(report: Report, *, width: int, colour: bool = False) -> Ite
 
 def _host_row(host: Host) -> tuple[str, ...]:
     rtt = "-" if host.round_trip_ms is None else f"{format_milliseconds(host.round_trip_ms)} ms"
-    reason = "" if host.is_silent else host.reason
+    reason = "" if host.is_silent and not host.may_have_moved else host.reason
     return host.label, host.state, host.path or "-", rtt, _since(host.seconds), reason
 
 

@@ -97,7 +97,7 @@ class _Drawing:
         self._silent = {
             key: host
             for key, host in topology.hosts.items()
-            if host.is_in_mesh and host.state is HostState.NOT_RESPONDING
+            if host.is_in_mesh and (host.state is HostState.NOT_RESPONDING or host.is_silent)
         }
         self._kind_width = max((len(self._describe(link)) for link in self._own_links.values()), default=0)
         self._relayed: dict[str, list[Node]] = {}

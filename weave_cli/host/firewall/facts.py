@@ -95,6 +95,8 @@ class FirewallFacts:
     """With a password, the subnets that may send unencrypted frames. None if there is no password."""
     peer_sources: tuple[Cidr, ...] = ()
     """Without a password, the only subnets that may send to the UDP ports. Empty before the first launch."""
+    sleeve_senders: tuple[tuple[str, int], ...] = ()
+    """The exceptions to `peer_sources`: IP addresses, each with a UDP port, that may send to sleeve."""
 
     def list_overlay_subnets(self, *, ipv6: bool) -> list[Cidr]:
         """Return the subnets whose packets must not leave by the default route."""

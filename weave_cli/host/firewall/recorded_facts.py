@@ -57,6 +57,12 @@ def read_peer_sources(listing: Sequence[str], listing6: Sequence[str]) -> tuple[
     )
 
 
+def read_sleeve_senders(listing: Sequence[str]) -> tuple[tuple[str, int], ...]:
+    """Recover `FirewallFacts.sleeve_senders` from the output of `iptables -S` and `ip6tables -S`."""
+    rule = re.compile(r"-A WEAVE-PEERS -s (\S+)/\d+ -p udp -m udp --sport (\d+) --dport \d+ -j RETURN")
+    return tuple((match[1], int(match[2])) for match in map(rule.fullmatch, listing) if match)
+
+
 def _read_isolated_exposures(listing: Sequence[str]) -> tuple[IsolatedExposure, ...]:
     """Recover the exposures on isolated networks from the output of `iptables -S`."""
     text = "\n".join(listing)

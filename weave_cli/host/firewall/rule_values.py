@@ -100,6 +100,16 @@ class _Ports:
         self.peer_source: list[str] = [
             _match("-s", cidr) for cidr in facts.peer_sources if _is_in_family(cidr, ipv6)
         ]
+        self.sender: list[_Sender] = [
+            _Sender(f"{ip}/{128 if ipv6 else 32}", source_port)
+            for ip, source_port in facts.sleeve_senders
+            if is_ipv6(ip) == ipv6
+        ]
+
+
+class _Sender(NamedTuple):
+    host: str
+    port: int
 
 
 class _Admission(NamedTuple):

@@ -98,6 +98,7 @@ RULES: Final = """
 # Without a password, the source address is all that tells a peer's frames from a stranger's.
 :WEAVE-PEERS  if peer_source
 -A WEAVE-PEERS {peer_source}-j RETURN
+-A WEAVE-PEERS -s {sender.host} -p udp -m udp --sport {sender.port} --dport {mesh_port} -j RETURN
 -A WEAVE-PEERS -j DROP
 
 # Linux accepts packets for the host's address on an isolated network on any interface.

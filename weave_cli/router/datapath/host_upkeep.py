@@ -101,6 +101,11 @@ class HostUpkeep:
         if sources != self._config.firewall.peer_sources:
             await self._change_firewall(lambda facts: replace(facts, peer_sources=sources))
 
+    async def set_sleeve_senders(self, senders: tuple[tuple[str, int], ...]) -> None:
+        """Set the further addresses and ports from which the sleeve port accepts packets."""
+        if senders != self._config.firewall.sleeve_senders:
+            await self._change_firewall(lambda facts: replace(facts, sleeve_senders=senders))
+
     async def set_network_subnets(self, subnets: tuple[Cidr, ...]) -> None:
         """Keep packets for these subnets from the default route. The next check retries after a failure."""
         async with self._changing:

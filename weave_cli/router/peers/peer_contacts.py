@@ -130,12 +130,14 @@ class PeerContacts:
         contact = self._contacts.get(name)
         return contact.address if contact else ""
 
-    def list_addresses(self) -> set[str]:
-        """The last IP addresses of the peers that are in the mesh, are expected back, or own addresses."""
+    def list_remembered(self) -> set[tuple[PeerName, str]]:
+        """The peers that are in the mesh, are expected back, or own addresses, and their last IP address."""
         owners = set(self.owners())
         contacts = self._contacts.items()
-        addresses = {contact.address for name, contact in contacts if name in owners or self.is_known(name)}
-        return addresses.union(self._expected.values() if self.clock() < self._expected_until else ())
+        peers = {
+            (name, contact.address) for name, contact in contacts if name in owners or self.is_known(name)
+        }
+        return peers.union(self._expected.items() if self.clock() < self._expected_until else ())
 
     def introduced(self, name: PeerName, nickname: str, ip: str) -> None:
         """Record an accepted connection with this peer."""

@@ -67,9 +67,9 @@ class PeerFinder:
         """The addresses of the targets whose hosts have left the mesh."""
         return {target.address for target in self._book.targets.values() if target.has_left}
 
-    def list_addresses(self) -> set[str]:
-        """The IP addresses of the remembered neighbours."""
-        return {host_of(entry.address) for entry in self._book.neighbours.values()}
+    def list_remembered(self) -> set[tuple[PeerName, str]]:
+        """The remembered neighbours, with their IP addresses."""
+        return {(name, host_of(entry.address)) for name, entry in self._book.neighbours.items()}
 
     def forget(self, texts: Collection[str]) -> None:
         """Drop what is known about these hosts, which the user has just connected or forgotten."""

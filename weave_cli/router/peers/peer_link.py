@@ -7,14 +7,14 @@ import errno
 import logging
 import socket
 import struct
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, Protocol
 
 from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.errors import LocalProtocolError
 from weave_cli.base.host_port import join_host_port
-from weave_cli.base.names import UNKNOWN_PEER
+from weave_cli.base.names import UNKNOWN_PEER, PeerName
 from weave_cli.daemon.tasks import align_timer
 from weave_cli.daemon.timers import Timer
 from weave_cli.host.netlink.ip_sockets import read_ip
@@ -28,7 +28,7 @@ from weave_cli.host.system.tcp_info import (
 )
 from weave_cli.host.system.tcp_owner import find_tcp_owner
 from weave_cli.router.wire.connection import Closed, Introduced, JoinRequested, Received, WireConnection
-from weave_cli.router.wire.intro import MIN_PROTOCOL_VERSION, REFUSAL_HEADER, Features
+from weave_cli.router.wire.intro import MIN_PROTOCOL_VERSION, PROTOCOL_MAGIC, REFUSAL_HEADER, Features
 
 if TYPE_CHECKING:
     from weave_cli.router.wire.session_keys import Secret
@@ -53,11 +53,12 @@ class Introduction:
     host: the local address to bind to; None for any. features: called with the remote IP address for each
     connection, because each has its own ID. make_secret: creates a secret for each connection; None without a
     password. has_old_password: a previous password is also accepted. admits: whether an IP address may
-    connect to us.
+    connect to us. list_expected: the peers that may connect from an IP address although it is not admitted.
     """
 
     features: Callable[[str], Features]
     admits: Callable[[str], bool]
+    list_expected: Callable[[str], Collection[PeerName]] = lambda _: ()
     host: str | None = None
     make_secret: Callable[[], Secret] | None = None
     has_old_password: bool = False
@@ -128,9 +129,9 @@ class PeerLink(asyncio.Protocol):
         self.introduced = False
         #: Whether the client is `weave launch --join`.
         self.is_join = False
-        #: Whether the client's address is not admitted. Nothing that it sends is read.
+        #: Whether the client's address is not admitted. Only the start of its header is read.
         self.is_stranger = False
-        #: Set if the address is only a candidate: whether the router there is the one that we look for.
+        #: Set if the address is only a candidate, or is not admitted: whether we expect the router there.
         self.is_expected: Callable[[Features], bool] | None = None
         #: The features that the mesh node added to our introduction.
         self.own_features: Mapping[str, str] = {}
@@ -155,6 +156,12 @@ class PeerLink(asyncio.Protocol):
         self._is_watched = False
         self._closed = False
         self._verdict: Failure | None = None
+        self._stranger_header = b""
+
+    @property
+    def is_refused_router(self) -> bool:
+        """Whether the client was refused for its address, and speaks our protocol, unlike a scanner."""
+        return self._stranger_header == PROTOCOL_MAGIC
 
     def send(self, *messages: tuple[int, bytes]) -> None:
         """Send messages, each a tag and a payload."""
@@ -237,7 +244,7 @@ class PeerLink(asyncio.Protocol):
         if self.outbound:
             self._runner.link_connected(self)
         else:
-            self.is_stranger = not self._introduction.admits(host)
+            self._check_address()
             self._on_accepted(self)
             if self._closed:
                 return
@@ -267,6 +274,8 @@ class PeerLink(asyncio.Protocol):
         if not self._closed and self._wire is not None:
             self._wire.receive(data, self._clock())
             self._process_events()
+        elif self.is_stranger:
+            self._stranger_header = (self._stranger_header + data)[: len(PROTOCOL_MAGIC)]
 
     def eof_received(self) -> None:
         if not self._closed and self._wire is not None:
@@ -285,6 +294,14 @@ class PeerLink(asyncio.Protocol):
     def resume_writing(self) -> None:
         self.writable = True
         self._runner.link_writable(self)
+
+    def _check_address(self) -> None:
+        if self._introduction.admits(self.remote_ip):
+            return
+        if names := self._introduction.list_expected(self.remote_ip):
+            self.is_expected = lambda features: features.name in names
+        else:
+            self.is_stranger = True
 
     def _process_events(self) -> None:
         """Pass the protocol's events to the runner, then send pending data and set the timer."""

@@ -86,8 +86,8 @@ class PeersSubsystem(Subsystem):
         if passwords is None:
             self._admission = Admission(
                 context,
-                lambda: self.contacts.list_addresses() | self.finder.list_addresses(),
-                datapath.core.upkeep.set_peer_sources,
+                lambda: self.contacts.list_remembered() | self.finder.list_remembered(),
+                datapath.core,
             )
         self.runner = MeshRunner(
             node,
@@ -180,6 +180,10 @@ class PeersSubsystem(Subsystem):
         self.contacts.revoked = names
         self.finder.set_revoked(names)
 
+    def find_udp_source(self, conn_id: int) -> str:
+        """The second address from which a neighbour sends UDP, if only its sleeve is admitted from there."""
+        return self._admission.udp_sources.find_address(conn_id) if self._admission else ""
+
     def trusts(self, remote_ip: str) -> bool:
         return is_in_subnets(remote_ip, self._context.options.trusted_subnets)
 
@@ -189,6 +193,7 @@ class PeersSubsystem(Subsystem):
         plain = Introduction(
             features=self._make_features,
             admits=lambda ip: self._admission is None or self._admission.admits(ip),
+            list_expected=lambda ip: self._admission.list_expected(ip) if self._admission else (),
             host=options.host,
             lowest_version=options.lowest_protocol_version,
         )

@@ -23,6 +23,7 @@ from weave_cli.host.system.listeners import describe_bind_error
 from weave_cli.host.system.own_addresses import is_missing_address, lacks_family
 from weave_cli.net.addresses import is_ipv6
 from weave_cli.router.peers.peer_link import SOCKET_ERROR_CODES, Introduction, LinkListener, PeerLink
+from weave_cli.router.peers.unknown_routers import UnknownRouters
 
 log = logging.getLogger(__name__)
 
@@ -53,6 +54,7 @@ class Transport:
         self._links: set[PeerLink] = set()
         self._is_stopping = False
         self._next_number = 1
+        self.unknown_routers = UnknownRouters(introduction.admits)
         self._dials = Tasks("cannot dial a peer")
         self._refusals = RateLimitedLog(log, logging.WARNING)
         self._strangers = RateLimitedLog(log, logging.INFO, interval_s=_STRANGER_LOG_INTERVAL_S)
@@ -95,6 +97,8 @@ class Transport:
 
     def forget(self, link: PeerLink) -> None:
         self._links.discard(link)
+        if link.is_refused_router:
+            self.unknown_routers.add(link.remote_ip, self._clock())
 
     async def stop(self) -> None:
         """Close the listener and all links, and stop dialling."""

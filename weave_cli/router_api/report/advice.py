@@ -247,7 +247,12 @@ def _explain_skew(skew_s: int, router: Router) -> Advice:
     )
 
 
-def advise_on_ports(port: int) -> Fix:
+def advise_on_ports(port: int, udp_source: str = "") -> Fix:
+    """udp_source: the other host's second address, from which its packets are known to arrive."""
+    if udp_source:
+        return advise(
+            f"open UDP port {port} between this host and {udp_source}, from which that host sends UDP"
+        )
     return advise(f"open UDP ports {port} and {port + 1} between the two hosts ({_SEE_DOCTOR})")
 
 

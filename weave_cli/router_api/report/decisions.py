@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from weave_cli.base.escaping import quote_argument
 from weave_cli.base.fixes import Fix, decide
 
 SET_CLOCK: Final = "timedatectl set-ntp true || chronyc makestep"
@@ -35,6 +36,13 @@ def advise_on_admission() -> Fix:
     return advise_on_encryption() + decide(
         "Or keep the traffic unencrypted", "weave connect ADDRESS", when=when
     )
+
+
+def advise_on_new_address(ip: str) -> Fix:
+    """For a missing host, while a router at this address is refused. That router may be a stranger's."""
+    cost = "Or keep the traffic unencrypted, and admit any machine at that address, until it changes again"
+    when = f"If you have checked on that host that its public address is {ip}"
+    return advise_on_encryption() + decide(cost, f"weave connect {quote_argument(ip)}", when=when)
 
 
 def advise_on_lost_host(removal: str) -> Fix:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
+from typing import Final
 
 from weave_cli.base.connection_failures import INCOMPATIBILITIES, Failure
 from weave_cli.base.host_port import host_of
@@ -22,6 +23,9 @@ from weave_cli.router_api.report.connections import (
 from weave_cli.router_api.report.ipam import Lease, find_lease, format_removal, list_owners
 from weave_cli.router_api.report.mesh import LocalConnection, Router
 from weave_cli.router_api.report.reports import Report
+
+#: A host that has moved may dial again before this one notices its absence.
+_NOTICE_S: Final = 60
 
 
 @dataclass(slots=True, kw_only=True)
@@ -43,6 +47,8 @@ class Evidence:
     """The command that removes the host; empty unless it owns addresses."""
     successor: str = ""
     """The connected host that has this absent one's address, and may be its reinstallation."""
+    new_address: str = ""
+    """The address of an unknown router that has been refused since this host went missing."""
     refusal: Failure = NO_FAILURE
     silent_s: int | None = None  # since it stopped responding
     absent_s: int | None = None  # since it left the mesh, or was refused
@@ -54,6 +60,7 @@ def collect_evidence(report: Report) -> list[Evidence]:
     hosts = list(_read_named_hosts(report))
     _match_addresses(report["Router"], hosts)
     _find_successors(hosts)
+    _find_new_addresses(report["Router"], hosts)
     return hosts
 
 
@@ -131,6 +138,15 @@ def _find_successors(hosts: list[Evidence]) -> None:
             came_later = connection.get("Seconds", 0) <= (absent.absent_s or 0)
             if neighbour.address == absent.address and is_same_machine and came_later:
                 absent.successor = neighbour.label
+
+
+def _find_new_addresses(router: Router, hosts: list[Evidence]) -> None:
+    """A router is refused before it says its name, so only the time links it to a missing host."""
+    for host in hosts:
+        if missing_s := [seconds for seconds in (host.silent_s, host.absent_s) if seconds is not None]:
+            unknown = router.get("UnknownRouters", ())
+            since = (entry["Address"] for entry in unknown if entry["Seconds"] <= max(missing_s) + _NOTICE_S)
+            host.new_address = next(since, "")
 
 
 def _list_links(router: Router) -> list[tuple[str, str]]:

@@ -23,7 +23,11 @@ from weave_cli.router_api.report.advice import (
     explain_failure,
 )
 from weave_cli.router_api.report.connections import find_failure, find_slowdown
-from weave_cli.router_api.report.decisions import advise_on_admission, advise_on_lost_host
+from weave_cli.router_api.report.decisions import (
+    advise_on_admission,
+    advise_on_lost_host,
+    advise_on_new_address,
+)
 from weave_cli.router_api.report.host_evidence import Evidence, collect_evidence
 from weave_cli.router_api.report.ipam import describe_removal
 from weave_cli.router_api.report.mesh import (
@@ -108,6 +112,8 @@ class Host:
     """Whether a refusal explains the host's absence, so that its addresses must not be taken over."""
     refuses_address: bool = False
     """Whether it does not admit this host's address. New users meet this, so status itself shows the fix."""
+    may_have_moved: bool = False
+    """Whether this host refuses an unknown address, which may be that host's. Status shows that fix too."""
 
     @property
     def has_problem(self) -> bool:
@@ -122,7 +128,8 @@ def list_hosts(report: Report) -> list[Host]:
     """List all other hosts that are or should be connected, problems first."""
     router = report["Router"]
     hosts = [_assess(evidence, report) for evidence in collect_evidence(report)]
-    refusing = next((host for host in hosts if host.state is HostState.REFUSED and host.owned), None)
+    refused = (host for host in hosts if host.state is HostState.REFUSED and not host.may_have_moved)
+    refusing = next((host for host in refused if host.owned), None)
     if refusing and len(router["Peers"]) <= 1:
         hosts = [_assess_while_rejected(host, refusing) for host in hosts]
     return sorted(
@@ -207,7 +214,8 @@ def _assess_without_overlay(host: Host, connection: LocalConnection, port: int) 
         if (host.seconds or 0) < CONNECT_S:
             return replace(host, state=HostState.CONNECTING)
     reason = f"UDP {port} and {port + 1} are blocked"
-    return replace(host, state=HostState.NOT_RESPONDING, reason=reason, fix=advise_on_ports(port))
+    fix = advise_on_ports(port, connection.get("UdpSource", ""))
+    return replace(host, state=HostState.NOT_RESPONDING, reason=reason, fix=fix)
 
 
 def _assess_overlay(host: Host, connection: LocalConnection, router: Router) -> Host:
@@ -266,7 +274,22 @@ def _assess_absent(host: Host, evidence: Evidence, report: Report) -> Host:
         fix = advise_on_replaced(evidence.removal)
         return replace(host, state=HostState.NOT_RESPONDING, reason=reason, fix=fix)
     missing = _explain_absence(replace(host, state=HostState.NOT_RESPONDING, fix=fix), evidence, failure)
-    return _add_outlook(missing, evidence) if missing else replace(host, state=HostState.CONNECTING)
+    if missing is None:
+        return replace(host, state=HostState.CONNECTING)
+    missing = _add_outlook(missing, evidence)
+    return _explain_new_address(missing, evidence.new_address) if evidence.new_address else missing
+
+
+def _explain_new_address(host: Host, ip: str) -> Host:
+    """The refused router may be a stranger's, so the advice for a host that is down stays."""
+    return replace(
+        host,
+        state=HostState.REFUSED,
+        reason=f"it may have moved to {ip}, which this host refuses without encryption",
+        fix=advise_on_new_address(ip) + advise("Otherwise the host may be down.") + host.fix,
+        may_run=True,
+        may_have_moved=True,
+    )
 
 
 def _explain_absence(host: Host, evidence: Evidence, failure: Failure) -> Host | None:

@@ -140,6 +140,8 @@ class LocalConnection(FailureFields):
     Fallback: NotRequired[OverlayFallback]
     SleeveDown: NotRequired[bool]
     """Only the kernel overlay works, so the peer cannot relay."""
+    UdpSource: NotRequired[str]
+    """The second IP address from which the peer sends UDP, if only its sleeve is admitted from there."""
     HasLeft: NotRequired[bool]
     """The target's host has left the mesh with `weave reset`."""
     UsesOtherFamily: NotRequired[bool]
@@ -177,6 +179,14 @@ class RefusedHost(FailureFields):
 
     Address: str
     Refusal: str
+    Seconds: int
+    """Time since its first attempt."""
+
+
+class UnknownRouter(TypedDict):
+    """An IP address that is not admitted, from which a router has recently tried to connect."""
+
+    Address: str
     Seconds: int
     """Time since its first attempt."""
 
@@ -238,6 +248,7 @@ class Router(TypedDict):
     SilentPeers: NotRequired[list[SilentPeer]]
     Outages: NotRequired[Outages]
     RefusedHosts: NotRequired[list[RefusedHost]]
+    UnknownRouters: NotRequired[list[UnknownRouter]]
     NatPeers: NotRequired[list[NatPeer]]
     TerminationCount: int
     Targets: list[str] | None

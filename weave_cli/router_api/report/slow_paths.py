@@ -58,6 +58,16 @@ def explain_sleeve(router: Router, connection: LocalConnection) -> NatEffect | N
         FallbackCode.NO_HEARTBEATS,
     ):
         return None
+    if udp_source := connection.get("UdpSource"):
+        return NatEffect(
+            "UDP from a second address",
+            f"{peer['NickName']} sends UDP from a second address ({udp_source}), so its traffic uses sleeve,"
+            " which is slower",
+            advise(
+                f"vxlan needs that address in --allow-from, and UDP port {router['Port'] + 1} forwarded by"
+                " any NAT, but an encrypted mesh needs neither"
+            ),
+        )
     if connection["Outbound"]:
         nat = find_nat(router, router["Name"])
         label = "this host"

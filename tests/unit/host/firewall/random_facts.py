@@ -51,11 +51,15 @@ KNOWN_TO_COMMANDS = {
     "has_mangle": st.booleans(),
     "has_reject": st.booleans(),
 }
-#: Commands remove the chains WEAVE-DNS and WEAVE-DNS-OUT, which lead to a weaveDNS that is not running.
+#: Commands remove the chains WEAVE-DNS and WEAVE-DNS-OUT, which lead to a weaveDNS that is not running. They
+#: also remove the exceptions for sleeve, which end with their connections.
 LOST = {
     "dns_address": st.just("") | _DNS_ADDRESSES,
     "former_dns_addresses": _tuples(_DNS_ADDRESSES),
     "spare_dns_addresses": _tuples(_DNS_ADDRESSES),
+    "sleeve_senders": _tuples(
+        st.tuples(st.sampled_from(["203.0.113.9", "2001:db8::9"]), st.integers(1, 65535))
+    ),
 }
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import fields
+from dataclasses import fields, replace
 
 import pytest
 from hypothesis import given, settings
@@ -21,6 +21,7 @@ from weave_cli.host.firewall.recorded_facts import (
     is_masqueraded,
     masquerades_dnat,
     read_admitted,
+    read_sleeve_senders,
     with_router_facts,
 )
 from weave_cli.host.firewall.rules import FILTER, NAT
@@ -39,13 +40,13 @@ def test_every_fact_is_covered() -> None:
 
 @given(firewall_facts(**LOST))
 @settings(max_examples=300, deadline=None)
-def test_recovered_facts_give_the_same_rules_except_for_dns_redirection(facts: FirewallFacts) -> None:
+def test_recovered_facts_give_the_same_rules_except_those_for_a_running_router(facts: FirewallFacts) -> None:
     listings = list_rules(facts), list_rules(facts, ipv6=True)
     recovered = with_router_facts(as_known_to_commands(facts), *listings)
     for ipv6 in (False, True):
         expected = tuple(
             chain
-            for chain in wanted_chains(facts, ipv6=ipv6)
+            for chain in wanted_chains(replace(facts, sleeve_senders=()), ipv6=ipv6)
             if chain.name not in ("WEAVE-DNS", "WEAVE-DNS-OUT")
         )
         assert wanted_chains(recovered, ipv6=ipv6) == expected
@@ -73,6 +74,12 @@ def test_the_state_of_the_host_is_recovered(facts: FirewallFacts) -> None:
         }
         recovered = read_admitted(exposure.subnet, list_rules(facts, ipv6=ipv6))
         assert set(recovered) == {cidr for cidr in sources if isinstance(cidr, Cidr6) == ipv6}
+
+
+def test_doctor_recovers_the_exceptions_for_sleeve() -> None:
+    senders = (("203.0.113.9", 40000), ("2001:db8::9", 6783))
+    facts = FirewallFacts(peer_sources=parse_trusted_subnets("10.0.0.0/8,fd00::/8"), sleeve_senders=senders)
+    assert read_sleeve_senders([*list_rules(facts), *list_rules(facts, ipv6=True)]) == senders
 
 
 def test_chains_that_a_failed_upgrade_has_left_behind_are_ignored() -> None:

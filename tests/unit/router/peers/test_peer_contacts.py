@@ -151,9 +151,9 @@ def test_owner_is_still_reported_if_the_stored_contacts_are_unreadable(tmp_path:
 def test_a_neighbour_without_addresses_is_expected_for_a_while_after_a_restart(mesh: Mesh) -> None:
     mesh.connect(HOST3, "198.51.100.3")
     mesh.restart()
-    assert "198.51.100.3" in mesh.contacts.list_addresses()
+    assert (HOST3, "198.51.100.3") in mesh.contacts.list_remembered()
     mesh.now += 3600
-    assert "198.51.100.3" not in mesh.contacts.list_addresses()
+    assert (HOST3, "198.51.100.3") not in mesh.contacts.list_remembered()
 
 
 def test_a_neighbour_that_has_returned_and_left_is_no_longer_expected(mesh: Mesh) -> None:
@@ -161,4 +161,4 @@ def test_a_neighbour_that_has_returned_and_left_is_no_longer_expected(mesh: Mesh
     mesh.restart()
     mesh.connect(HOST3, "198.51.100.3")
     mesh.lose(HOST3)
-    assert "198.51.100.3" not in mesh.contacts.list_addresses()
+    assert (HOST3, "198.51.100.3") not in mesh.contacts.list_remembered()

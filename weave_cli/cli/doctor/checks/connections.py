@@ -171,7 +171,7 @@ def _check_established(connection: LocalConnection, router: Router) -> Iterator[
             "connections.state",
             f"{peer}: connected, but no overlay works",
             why=_CUT_OFF,
-            fix=advise_on_ports(router["Port"]),
+            fix=advise_on_ports(router["Port"], connection.get("UdpSource", "")),
         )
     elif slowdown is None:
         reason = f" ({fallback['Reason']})" if fallback else ""
@@ -263,7 +263,8 @@ def check_absent_hosts(report: Report) -> Iterator[Finding]:
     """Report missing hosts, except those that this host dials, which `check_connections` covers."""
     for host in list_hosts(report):
         is_absent = not host.is_in_mesh or host.is_silent
-        if is_absent and (not host.is_dialled or (host.owned and host.state is HostState.GONE)):
+        has_more_advice = host.may_have_moved or (host.owned and host.state is HostState.GONE)
+        if is_absent and (not host.is_dialled or has_more_advice):
             yield _explain_absence(host)
 
 
@@ -280,8 +281,10 @@ def _explain_absence(host: Host) -> Finding:
     if host.state is HostState.GONE:
         return warning(code, message, why=f"its {host.owned} addresses cannot be used", fix=host.fix)
     if host.state is HostState.REFUSED:
-        # Any client can try a wrong password, so this is a failure only for a host that owns addresses.
-        return (failure if host.owned else warning)(code, message, why=_CUT_OFF, fix=host.fix)
+        # Any client can try a wrong password, so this is a failure only for a host that was in the mesh.
+        return (failure if host.owned or host.is_silent else warning)(
+            code, message, why=_CUT_OFF, fix=host.fix
+        )
     if host.is_silent:
         return failure(code, f"{host.label} has not responded{since}", why=_CUT_OFF, fix=host.fix)
     return note(code, message)
