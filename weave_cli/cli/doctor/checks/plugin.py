@@ -26,6 +26,7 @@ from weave_cli.engine.container_values import OurContainer, read_networks, read_
 from weave_cli.engine.restarts.failed_starts import list_failed, list_failed_dependents
 from weave_cli.engine.restarts.reconnection import list_disconnected, list_missed_networks
 from weave_cli.engine.restarts.start_order import list_keys, list_stages, select_dependents
+from weave_cli.net.reserved_networks import is_refused_by
 from weave_cli.router_api.report.placements import list_cut_off
 from weave_cli.router_api.report.plugin_problems import describe_waiting
 
@@ -73,11 +74,14 @@ def check_plugin(context: CheckContext) -> Iterator[Finding]:
         yield from check_lost_networks(client, list_cut_off(context.report) if context.report else ())
     default = context.config.network_name if is_running and context.ipam and not context.config_error else ""
     if default and not networks.list_named(client, default):
+        rename = advise("Docker reserves that name; choose another one with --mesh-network-name")
         yield warning(
             "plugin.default-network",
             f"network {default} is missing",
             why=f"it was removed; docker run --net={default} fails",
-            fix=format_restart(plugin),
+            fix=rename
+            if is_refused_by(read_engine_facts(client).version, default)
+            else format_restart(plugin),
         )
     missed = list_missed_networks(client) if plugin_networks else ()
     for network in (network for network in plugin_networks if network.name in missed):

@@ -10,6 +10,7 @@ from tests.unit.cli.doctor.checks.support import CONTAINER, list_problems, make_
 from weave_cli.cli.doctor.checks import plugin
 from weave_cli.cli.doctor.checks.plugin import check_plugin
 from weave_cli.daemon.plugin_options import CONTAINERS_MOUNT
+from weave_cli.deploy.config.host_config import HostConfig
 from weave_cli.engine import lookup, networks
 from weave_cli.engine.restarts.reconnection import DisconnectedContainer
 
@@ -52,10 +53,17 @@ def test_plugin(
     mocker.patch.multiple(
         networks, list_our_networks=lambda _: our_networks, list_named=lambda *_: our_networks
     )
-    mocker.patch.object(plugin, "read_engine_facts", return_value=stub(directory_to_correct=""))
+    mocker.patch.object(
+        plugin, "read_engine_facts", return_value=stub(directory_to_correct="", version="29.8.0")
+    )
     mocker.patch.object(plugin, "_ENDPOINT_DELAY_S", 0)
     mocker.patch.object(lookup, "list_container_rows", return_value=[])
     assert list_problems(check_plugin(make_context(plugin=CONTAINER if runs else None))) == expected
+    if "plugin.default-network warning" in expected:
+        for name, helps in {"weave": True, "container": False}.items():
+            mocker.patch.object(HostConfig, "network_name", name)
+            *_, finding = check_plugin(make_context(plugin=CONTAINER))
+            assert ("restart" in str(finding.fix)) == helps
 
 
 _DISCONNECT = "docker network disconnect -f weave db"
