@@ -99,5 +99,5 @@ def find_domain(settings: Settings, *, waits: bool = False) -> str | None:
             return DEFAULT_DOMAIN
     from weave_cli.deploy.router_call import wait_for_router  # loads the Docker SDK
 
-    wait_for_router(settings)
+    wait_for_router(settings, needs_docker=False)
     return find_domain(settings)

@@ -36,6 +36,8 @@ _START_TIMEOUT_S: Final = 30.0
 _POLL_S: Final = 0.1
 #: Docker lists containers from memory, so only one that hangs or is still starting takes this long.
 _DOCKER_TIMEOUT_S: Final = 3.0
+#: How long Docker may take to start, as after a power cut.
+_DOCKER_START_S: Final = 120.0
 
 
 class RouterStoppedError(RouterError):
@@ -52,42 +54,53 @@ def call_router(
     Waits for a router that is just starting.
     """
     with explaining_unreachable(settings):
-        return _call_when_started(call, settings, timeout_s)
+        return _call_when_started(call, settings, timeout_s, _DOCKER_START_S)
 
 
-def _call_when_started(call: Callable[[RouterClient], T], settings: Settings, timeout_s: float) -> T:
+def _call_when_started(
+    call: Callable[[RouterClient], T], settings: Settings, timeout_s: float, docker_start_s: float
+) -> T:
     deadline = read_steady() + _START_TIMEOUT_S
     while True:
         try:
             return call(RouterClient(settings.http_address, timeout_s=timeout_s, if_ready=True))
         except RouterUnreachableError as error:
-            if read_steady() > deadline or not _wait_if_starting(error, settings, deadline):
+            try:
+                is_starting = read_steady() <= deadline and _wait_if_starting(error, settings, deadline)
+            except DockerError as failure:
+                # At boot, Docker starts its containers before it responds to any request.
+                is_starting = is_timeout(failure.__cause__ or failure) and _is_docker_newer(docker_start_s)
+                deadline = read_steady() + _START_TIMEOUT_S
+            if not is_starting:
                 raise
         time.sleep(_POLL_S)
 
 
-def wait_for_router(settings: Settings) -> None:
-    """Wait for a router that is just starting, in a command that can also do without one."""
+def wait_for_router(settings: Settings, *, needs_docker: bool = True) -> None:
+    """Wait for a router that is just starting, in a command that can also do without one.
+
+    needs_docker: whether the command would then fail if Docker is still starting.
+    """
+    docker_start_s = _DOCKER_START_S if needs_docker else _START_TIMEOUT_S
     with suppress(WeaveError):
-        _call_when_started(RouterClient.find_domain, settings, STATUS_TIMEOUT_S)
+        _call_when_started(RouterClient.find_domain, settings, STATUS_TIMEOUT_S, docker_start_s)
 
 
 def _wait_if_starting(error: RouterUnreachableError, settings: Settings, deadline: float) -> bool:
-    """Return whether the router is about to respond. First waits for the launch of `docker start weave`."""
+    """Return whether the router is about to respond. Raises DockerError.
+
+    First waits for the launch of `docker start weave`.
+    """
     if isinstance(error, RouterStartingError):
         return True
     if not isinstance(error.__cause__, ConnectionRefusedError):
         return False
     if (router := find_service(settings.router_container)) is None:
         resumers = {"label": f"{COMPONENT_LABEL}={RESUMER}"}
-        try:
-            _check_docker(settings)
-            while read_steady() < deadline and lookup.list_container_rows(settings, filters=resumers):
-                time.sleep(_POLL_S)
-            router = lookup.find_our_container(settings, settings.router_container)
-        except DockerError as failure:
-            # At boot, Docker starts its containers before it responds to any request.
-            return is_timeout(failure.__cause__ or failure) and _is_docker_new()
+        _check_docker(settings)
+        while read_steady() < deadline and lookup.list_container_rows(settings, filters=resumers):
+            time.sleep(_POLL_S)
+        router = lookup.find_our_container(settings, settings.router_container)
     if router is None or _has_other_port(router, settings.http_address):
         return False
     is_activating = router.is_service and router.status == "restarting" and not router.restart_count
@@ -100,10 +113,10 @@ def _check_docker(settings: Settings) -> None:
         api.containers(all=False, filters={"name": [settings.router_container]})
 
 
-def _is_docker_new() -> bool:
+def _is_docker_newer(age_s: float) -> bool:
     for process in list_processes():
         with suppress(OSError):  # it has ended
-            if read_name(process) == DOCKERD and read_age(process) < _START_TIMEOUT_S:
+            if read_name(process) == DOCKERD and read_age(process) < age_s:
                 return True
     return False
 

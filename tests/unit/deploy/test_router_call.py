@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import itertools
 import socket
 import time
 from collections.abc import Iterator
@@ -157,7 +158,20 @@ def test_a_hung_docker_delays_commands_only_briefly(
 
 
 @pytest.mark.usefixtures("timeouts")
+@pytest.mark.parametrize("docker_age_s", [5, 50])
 def test_the_router_is_waited_for_while_docker_starts(
-    hung_docker: Settings, monkeypatch: pytest.MonkeyPatch
+    hung_docker: Settings, monkeypatch: pytest.MonkeyPatch, docker_age_s: float
 ) -> None:
-    assert call_router(refuse_first_calls(monkeypatch, docker_age_s=5), hung_docker) == "response"
+    clock = itertools.count(step=20)
+    monkeypatch.setattr(router_call, "read_steady", lambda: next(clock))
+    assert call_router(refuse_first_calls(monkeypatch, docker_age_s), hung_docker) == "response"
+
+
+@pytest.mark.usefixtures("timeouts")
+@pytest.mark.parametrize(("needs_docker", "calls"), [(True, 3), (False, 1)])
+def test_only_a_command_that_needs_docker_waits_for_its_slow_start(
+    hung_docker: Settings, monkeypatch: pytest.MonkeyPatch, needs_docker: bool, calls: int
+) -> None:
+    call = refuse_first_calls(monkeypatch, docker_age_s=50)
+    router_call.wait_for_router(hung_docker, needs_docker=needs_docker)
+    assert call.call_count == calls
