@@ -39,7 +39,7 @@ _EXIT_STATUSES: Final = {Verdict.WARNING: ExitStatus.WARNINGS, Verdict.FAILURE: 
 def doctor(*, wait: float | None, verbose: bool) -> int:
     with root_session() as (settings, progress):
         progress.progress("running checks")
-        wait_for_router(settings)
+        wait_for_router(settings, needs_docker=False)
         deadline = read_steady() + (wait or 0.0)
         while True:
             results = _run_between_changes(settings, progress)
