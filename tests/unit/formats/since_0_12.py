@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from tests.unit.formats.format import NOW, ONE, TWO, json_message, router_texts
 from weave_cli.router.discovery.consent import Consent
+from weave_cli.router.dns.records import messages as records
 from weave_cli.router.peers.other_addresses import OTHER_ADDRESSES_KEY, OtherAddresses
 from weave_cli.router.placements.channel import Entry, Greeting, Update, decode_update
 from weave_cli.router.placements.subsystem import load_placements, save_placements
@@ -57,6 +58,11 @@ SINCE_0_12 = {
         (HostPlacements(placements=(_OWN,), cut_offs=_CUT_OFFS), _ENTRIES),
         lambda store, value: save_placements(store, *value),
         load_placements,
+    ),
+    "containers update with stopped ones": json_message(
+        records.Update(records.Stamp(uid=11, version=4), 2, {}, stopped=frozenset({"4f2a0c1d9b3e"})),
+        lambda update: update.encode(NOW),
+        records.decode_message,
     ),
     "placements": json_message(
         Update(entries=_ENTRIES, greeting=Greeting(sender=TWO, is_informed=True), digest={ONE: int(NOW)}),
