@@ -185,7 +185,7 @@ class ContainerRestarter:
                 log.error("%s", error)
 
     async def _start_all(self, due: Sequence[FailedContainer]) -> None:
-        version = (await self._docker.call(read_info))["ServerVersion"]
+        version = (await self._docker.call(read_info)).get("ServerVersion", "0.0")
         has_one_queue = is_older(version, _NAMES_REQUESTS_SINCE)
         queues: dict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         starts: list[asyncio.Task[None]] = []
