@@ -32,11 +32,10 @@ from weave_cli.host.devices.veth import is_link_present
 from weave_cli.net.addresses import Cidr, Cidr6, is_address6, list_unused, parse_any_address, parse_any_cidr
 from weave_cli.net.ipv6 import list_derived_addresses
 from weave_cli.net.networks import is_host_only, list_uncoordinated_subnets
-from weave_cli.plugin.compose_services import list_services
 from weave_cli.plugin.connected_containers import ConnectedContainers
 from weave_cli.plugin.journal import Journal
+from weave_cli.plugin.service_publisher import ServicePublisher
 from weave_cli.router_api.aio import AsyncRouterClient
-from weave_cli.router_api.compose_services import ComposeService, put_compose_services
 
 log = logging.getLogger(__name__)
 
@@ -48,11 +47,6 @@ _SUBSCRIPTION_GAP_S: Final = 60.0
 
 #: A connect that a plugin restart interrupted still looks successful. Docker rolls it back within this time.
 _ROLLBACK_S: Final = 10.0
-
-#: Compose services are listed this long after an event, so that a burst takes one request.
-_SERVICES_DELAY_S: Final = 1.0
-#: After this time any event lists them: Docker sends none when a stopped container changes its networks.
-_SERVICES_MAX_AGE_S: Final = 60.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,14 +83,7 @@ class PluginRegistrar(Registrar):
         self._is_owned_known = False
         """False if the request for them failed. Attached containers then keep their names."""
         self._gap_ends_at = float("-inf")
-        self._services: frozenset[ComposeService] | None = None
-        """What the router has; None if that is unknown."""
-        self._are_services_due = False
-        self._services_expire_at = float("-inf")
-        self._without_service: set[str] = set()
-        """The containers whose events have shown no labels of Compose. A network's events have no labels.
-
-        An entry ends with its container, or with the subscription to Docker's events."""
+        self._services = ServicePublisher(docker, router, monitor, self._queue)
         for container, address, fqdn in journal.list_names():
             self._names[container] = {*self._names.get(container, ()), DnsName(container, address, fqdn)}
 
@@ -106,37 +93,19 @@ class PluginRegistrar(Registrar):
         A container that is starting now has already reported its connection.
         """
         self._gap_ends_at = asyncio.get_running_loop().time() + _SUBSCRIPTION_GAP_S
-        self._without_service.clear()
+        self._services.on_subscribed()
         self.resync()
         self._queue.put_later(_ROLLBACK_S, self._compare_all)
 
     async def _compare_all(self) -> None:
         await super()._compare_all()
-        self._services = None
-        await self._publish_services()
+        await self._services.publish_again()
         await self._connected.publish()
-
-    async def _publish_services(self) -> None:
-        self._are_services_due = False
-        self._services_expire_at = asyncio.get_running_loop().time() + _SERVICES_MAX_AGE_S
-        if (
-            self._monitor.domain is not None
-            and (services := await self._docker.call(list_services)) != self._services
-        ):
-            with self._monitor.logging_failure("publish the Compose services"):
-                await self._router.send(put_compose_services(services))
-                self._services = services
 
     async def _handle(self, event: Event) -> None:
         self._connected.on_event(event)
-        are_expired = asyncio.get_running_loop().time() > self._services_expire_at
-        if (self._may_change_services(event) or are_expired) and not self._are_services_due:
-            self._are_services_due = True
-            self._queue.put_later(_SERVICES_DELAY_S, self._publish_services)
+        self._services.on_event(event)
         if not isinstance(event, NetworkEvent):
-            if event.action == "destroy" and event.is_replica:
-                # Another project's service succeeds this one only if the routers learn of the removal first.
-                self._queue.put_later(0, self._publish_services)
             if event.action == "start" and asyncio.get_running_loop().time() < self._gap_ends_at:
                 self._starting.add(event.container_id)
             await super()._handle(event)
@@ -151,15 +120,6 @@ class PluginRegistrar(Registrar):
             self._queue.put_later(BUSY_AFTER_S, partial(self._resync_if_busy, event.container_id))
         elif event.action == "destroy":
             self._networks.pop(event.network_id, None)
-
-    def _may_change_services(self, event: Event) -> bool:
-        if isinstance(event, NetworkEvent):
-            return event.action != "prune" and event.container_id not in self._without_service
-        if event.action == "destroy":
-            self._without_service.discard(event.container_id)
-        elif not event.is_replica:
-            self._without_service.add(event.container_id)
-        return event.is_replica and event.action in ("create", "destroy")
 
     async def _resync_if_busy(self, container_id: str) -> None:
         """Remove the names of a released address even so, because another container may get it."""

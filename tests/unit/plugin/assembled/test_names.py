@@ -1,5 +1,6 @@
 """What the plugin passes on to weaveDNS follows its source, also if a daemon was down meanwhile."""
 
+import asyncio
 import json
 
 import pytest
@@ -167,3 +168,33 @@ def test_name_is_reserved_only_while_a_container_has_it(host, end):
         else:
             host.docker.call("POST", "/containers/pihole/rename?name=former")
     assert not is_reserved()
+
+
+@pytest.mark.parametrize("is_new", [False, True])
+def test_a_slow_list_of_services_delays_only_the_names_of_new_containers(host, monkeypatch, is_new):
+    """Docker needs seconds for the list while many containers start, as after a boot."""
+    labels = {PROJECT_LABEL: "shop", ONEOFF_LABEL: "False"}
+    host.launch()
+    for name in ("db", "api"):
+        host.docker.run(name, Labels=labels | {SERVICE_LABEL: name})
+        host.docker.stop(name)
+    host.wait(15)  # for the comparisons that follow a launch
+    read = host.server._read
+
+    async def read_slowly(parts, target):
+        if parts == ["containers", "json"] and PROJECT_LABEL in target:
+            await asyncio.sleep(10)
+        return await read(parts, target)
+
+    monkeypatch.setattr(host.server, "_read", read_slowly)
+    if is_new:
+        host.docker.run("cache", Labels=labels | {SERVICE_LABEL: "cache"})
+    else:
+        host.docker.start("db")
+    host.wait(2)
+    host.docker.start("api")
+    host.wait(2)
+    assert bool(host.resolve("api")) != is_new
+    host.wait(30)
+    assert host.resolve("api")
+    assert len(host.report()["DNS"]["Services"]) == 2 + is_new

@@ -15,7 +15,7 @@ from weave_cli.router_api.discovery import ONEOFF_LABEL, SERVICE_LABEL
 def launched(host, monkeypatch):
     """The periodic checks never run."""
     monkeypatch.setattr("weave_cli.plugin.wiring.RECONCILE_INTERVAL_S", 3600)
-    monkeypatch.setattr("weave_cli.plugin.registrar._SERVICES_MAX_AGE_S", 3600)
+    monkeypatch.setattr("weave_cli.plugin.service_publisher._MAX_AGE_S", 3600)
     monkeypatch.setattr("weave_cli.proxy.rewriting.rewriter.Timing", partial(Timing, interval_s=3600))
     host.launch()
     host.start_proxy()
