@@ -19,14 +19,15 @@ from weave_cli.attach.registrar.registrar import Registrar
 from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.base.errors import StoreError
 from weave_cli.base.names import HOST_LINK_PREFIX, host_link
-from weave_cli.engine.api_types import NetworkRow
+from weave_cli.engine.api_types import ContainerRow, NetworkRow
 from weave_cli.engine.async_client import AsyncDockerClient, Inspection
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.container_values import NetworkEndpoint, RunningContainer
 from weave_cli.engine.docker_network import list_subnets
 from weave_cli.engine.events import Event, NetworkEvent
 from weave_cli.engine.inspections import BUSY_AFTER_S
-from weave_cli.engine.lookup import list_network_rows
+from weave_cli.engine.listed import read_listed
+from weave_cli.engine.lookup import list_container_rows, list_network_rows
 from weave_cli.host.devices.container_links import read_peer_addresses
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.net.addresses import Cidr, Cidr6, is_address6, list_unused, parse_any_address, parse_any_cidr
@@ -117,14 +118,29 @@ class PluginRegistrar(Registrar):
                 self._networks = await self._docker.call(list_scopes, self._drivers)
         elif event.action == "disconnect" and event.container_id in self._names:
             self._update(event.container_id)
-            self._queue.put_later(BUSY_AFTER_S, partial(self._resync_if_busy, event.container_id))
+            self._queue.put_later(BUSY_AFTER_S, partial(self._update_if_busy, event.container_id))
         elif event.action == "destroy":
             self._networks.pop(event.network_id, None)
 
-    async def _resync_if_busy(self, container_id: str) -> None:
+    async def _update_if_busy(self, container_id: str) -> None:
         """Remove the names of a released address even so, because another container may get it."""
-        if container_id in self._names and container_id in self._queue.inspecting.values():
-            self.resync()
+        if self._awaits_inspection(container_id):
+            read = partial(list_container_rows, filters={"id": container_id})
+            self._queue.put_read(read, partial(self._update_from_list, container_id))
+
+    def _awaits_inspection(self, container_id: str) -> bool:
+        return container_id in self._names and container_id in self._queue.inspecting.values()
+
+    async def _update_from_list(self, container_id: str, response: asyncio.Task[list[ContainerRow]]) -> None:
+        """The pending inspection later restores any name that an outdated row lacks."""
+        if (domain := self._monitor.domain) is None or not self._awaits_inspection(container_id):
+            return
+        if not (rows := response.result()):
+            await self._withdraw(container_id)
+            return
+        present = self._names[container_id]
+        wanted = await self._keep(read_listed(rows[0]), domain)
+        await self._replace_names(container_id, present, present & wanted)
 
     async def _update_names(
         self, inspection: Inspection, *, old_name: str = "", adds_all: bool = False

@@ -207,6 +207,11 @@ class Registrar(ABC):
         present = self._names.get(container_id, frozenset())
         if old_name:  # `weave attach` may have registered it
             present = present | (await self._find_wanted(replace(container, name=old_name), domain) - wanted)
+        await self._replace_names(container_id, present, wanted, adds_all=adds_all)
+
+    async def _replace_names(
+        self, container_id: str, present: Set[DnsName], wanted: Set[DnsName], *, adds_all: bool = False
+    ) -> None:
         self._remember(container_id, wanted)
         kept = {name.address for name in wanted}
         for name in sorted(present - wanted):

@@ -80,7 +80,9 @@ def test_names_and_records_survive_restarts_of_the_router(host, restarts_plugin)
 def test_a_busy_container_loses_the_names_of_a_network_that_it_has_left(host):
     host.launch()
     host.docker.run("busy")
+    other = host.docker.run("other")
     host.wait(20)
+    host.server.api.requests.clear()
 
     async def disconnect_and_lock():
         await host.engine.disconnect("weave", host.engine.get_container("busy"))
@@ -89,7 +91,11 @@ def test_a_busy_container_loses_the_names_of_a_network_that_it_has_left(host):
     host.complete(disconnect_and_lock())
     with host.engine.locked("busy"):
         host.wait(2)
-        assert (host.resolve("busy"), read_records(host)) == ([], {})
+        assert (host.resolve("busy"), list(read_records(host))) == ([], ["other"])
+        # In a restart loop of many containers, full comparisons would hold up all records.
+        assert not [request for request in host.server.api.requests if other in request]
+    host.wait(2)
+    assert (host.resolve("busy"), host.resolve("other")) == ([], [host.docker.address("other")])
 
 
 def test_a_late_inspection_does_not_undo_an_exit(host, monkeypatch):
