@@ -136,7 +136,7 @@ def test_only_listed_machines_reach_the_automatic_network(router: Callable[[], R
     local.start("--ipv6-subnet=fd00:32::/64", "--ipalloc-range=10.32.0.0/16")
     assert connects(lan, container, inner[1]), "a list with only IPv6"
     local.stop()
-    # What `weave expose` does while the router is stopped, with or without a `weave hide` before it.
+    # What `weave expose` of 0.11.0 does while the router is stopped.
     facts = FirewallFacts(exposures=(Exposure(parse_cidr(f"{own[0]}/16")),))
     call_in(host.namespace, lambda: ensure_rules_without_router(facts))
     assert all(is_blocked(*path) for path in paths)

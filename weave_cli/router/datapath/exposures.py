@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 from weave_cli.base.errors import StoreError, UsageError
 from weave_cli.host.devices.bridge import read_exposed, remove_exposed
 from weave_cli.host.firewall.facts import Exposure
+from weave_cli.host.firewall.own_rules import list_closed_exposures
 from weave_cli.host.system.identity import read_boot_id
 from weave_cli.host.system.pending_exposures import read_pending, remove_pending
 from weave_cli.net.addresses import Cidr, Cidr6, parse_any_cidr, parse_cidr, select_family
@@ -89,6 +90,10 @@ class ExposureManager:
         """
         boot_id, saved = decode_exposures(self._store.find_text(_KEY) or "")
         sources = decode_sources(self._store.find_text(_SOURCES_KEY) or "{}")
+        if any(sources.values()):
+            # 0.11.0's command recorded a closed list only in the rules, and it must not reopen.
+            for cidr in await asyncio.to_thread(list_closed_exposures):
+                sources.pop(str(cidr), None)
         saved = tuple(entry._replace(allow_from=sources.get(str(entry.cidr), ())) for entry in saved)
         present = await asyncio.to_thread(read_exposed)
         pending = filter(None, map(read_pending, present or ()))

@@ -65,6 +65,7 @@ def test_addresses_are_restored_at_startup(
 ) -> None:
     monkeypatch.setattr(exposures_module, "remove_exposed", lambda _: True)
     monkeypatch.setattr(exposures_module, "read_exposed", lambda: None)
+    monkeypatch.setattr(exposures_module, "list_closed_exposures", list)
 
     async def restart() -> Upkeep:
         store = Store(tmp_path / "weave.db")
