@@ -13,7 +13,7 @@ import sys
 import time
 from typing import Final
 
-from weave_cli.base.names import HTTP_ADDRESS
+from weave_cli.base.constants import HTTP_ADDRESS
 
 _PAUSE_S: Final = 0.01
 _TIMEOUT_S: Final = 55.0

@@ -23,7 +23,7 @@ from aiohttp import web
 
 from tests.bench.measure import BenchError, Row, alternate, paired_ratio, run_benchmark, spread
 from tests.bench.routers import Node, nodes
-from weave_cli.base.names import HTTP_ADDRESS
+from weave_cli.base.constants import HTTP_ADDRESS
 from weave_cli.daemon.sqlite_wal import reserve_log
 
 _RUNS: Final = 5

@@ -27,7 +27,7 @@ from tests.lab.harness.box import BoxError
 from tests.lab.harness.hosts import EngineStartError, Lab, LabHost
 from tests.lab.harness.shell import CommandError
 from tests.lab.harness.systemd import boot_with_systemd
-from weave_cli.base.names import image_name
+from weave_cli.base.constants import image_name
 
 _COUNT: Final = 2
 _CONTAINERS_TIMEOUT_S: Final = 90.0

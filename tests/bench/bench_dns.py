@@ -26,7 +26,7 @@ from pathlib import Path
 from tests.bench.measure import BenchError, Row, alternate, paired_ratio, run_benchmark, spread
 from tests.fakes.directory import AllPeersKnown, NullChannel
 from tests.fakes.names import make_resolver
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.dns.records.resolver import NameResolver
 from weave_cli.router.dns.records.table import RecordTable, StoredRecord
 from weave_cli.router.dns.registry.registry import NameRegistry

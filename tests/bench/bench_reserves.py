@@ -13,7 +13,7 @@ import time
 
 from tests.bench.growth import Figures, render_growth
 from tests.fakes.allocators import START, FakeAllocatorMesh
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Cidr
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.reserves import Reserves

@@ -20,7 +20,7 @@ from tests.bench.measure import BenchError, Row, paired_ratio, run_benchmark
 from tests.bench.path_cost import Connection, measure_costs
 from tests.kernel.harness.namespaces import Host, Underlay, call_in
 from tests.lab.helpers.checks import until
-from weave_cli.base.names import VXLAN_DEVICE
+from weave_cli.base.constants import VXLAN_DEVICE
 from weave_cli.host.devices.port_guard import guard_port
 from weave_cli.host.devices.tc_bpf import add_qdisc
 from weave_cli.host.netlink.links import get_link, list_links, pack_mac

@@ -19,7 +19,7 @@ import threading
 from contextlib import suppress
 from typing import Any, BinaryIO
 
-from weave_cli.base.names import PLUGIN_SOCKET_DIRECTORY
+from weave_cli.base.constants import PLUGIN_SOCKET_DIRECTORY
 from weave_cli.host.devices.veth import create_endpoint_veth
 from weave_cli.host.netlink.links import remove_link
 from weave_cli.net.addresses import format_address, parse_subnet

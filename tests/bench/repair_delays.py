@@ -16,7 +16,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
+from weave_cli.base.constants import DOCKER_GATEWAY_BRIDGE
 from weave_cli.host.devices.port_guard import ISOLATED, has_flag, is_guarded
 from weave_cli.host.firewall.gateway_isolation import is_isolation_complete, remove_isolation
 from weave_cli.host.netlink.links import get_link, list_links

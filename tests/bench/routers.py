@@ -20,7 +20,7 @@ from typing import Final, TypeVar
 from tests.bench.measure import BenchError
 from tests.interop.go_version import ENVIRONMENT, WEAVER
 from tests.kernel.harness.namespaces import call_in
-from weave_cli.base.names import HTTP_ADDRESS
+from weave_cli.base.constants import HTTP_ADDRESS
 from weave_cli.router_api.endpoints import Call
 from weave_cli.router_api.sync import RouterClient, RouterUnreachableError
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from weave_cli.base.connection_failures import PeerRejectedError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Cidr, Range
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.ipam.interfaces import LeaseListener

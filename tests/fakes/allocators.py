@@ -14,8 +14,9 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from tests.fakes.allocator_parts import build_stand_ins
+from weave_cli.base.constants import ANONYMOUS_OWNER
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import ANONYMOUS_OWNER, PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Cidr, Range, parse_cidr
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.address_pool import AddressPool, OwnedAddresses, SavedState

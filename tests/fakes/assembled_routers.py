@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from tests.fakes.until import until
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.host.network import HostNetwork
 from weave_cli.host.system.tcp_info import Silence
 from weave_cli.router import assembly

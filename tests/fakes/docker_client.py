@@ -16,7 +16,7 @@ from docker.errors import NotFound, NullResource
 
 from tests.fakes.docker_engine import FakeEngine, FakeImage, FakePlugin, refusal
 from weave_cli import __version__
-from weave_cli.base.names import LABEL
+from weave_cli.base.constants import LABEL
 from weave_cli.engine.connection.client import Docker
 
 __all__ = ["FakeSdkClient", "pack_files", "refusal"]

@@ -25,8 +25,8 @@ from docker.errors import APIError, ImageNotFound, NotFound
 
 from tests.fakes.docker_objects import FakeContainer, FakeImage, FakeNetwork, FakePlugin
 from weave_cli import __version__
+from weave_cli.base.constants import CONTENT_LABEL, LABEL
 from weave_cli.base.errors import DockerError
-from weave_cli.base.names import CONTENT_LABEL, LABEL
 from weave_cli.base.settings import is_older, read_settings
 from weave_cli.deploy.image.recipe import content_id
 from weave_cli.engine.async_client import AsyncDockerClient

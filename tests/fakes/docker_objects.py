@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from weave_cli.base.names import CONTENT_LABEL
+from weave_cli.base.constants import CONTENT_LABEL
 from weave_cli.deploy.image.recipe import content_id
 
 

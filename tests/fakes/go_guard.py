@@ -7,7 +7,7 @@ them.
 
 from __future__ import annotations
 
-from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.router.dns.registry.gossip import decode_message
 from weave_cli.router.ipam.merge import messages as merge_messages
 from weave_cli.router.ipam.messages import CHANNEL, UnicastKind, decode_range, decode_state

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import Self
 
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.gossip import Gossiper
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from types import SimpleNamespace
 from typing import Any
 
-from weave_cli.base.names import UNKNOWN_PEER, PeerName
+from weave_cli.base.peer_names import UNKNOWN_PEER, PeerName
 from weave_cli.router.context import InquiryHandler
 from weave_cli.router.peers.inquiries import InquiryService
 

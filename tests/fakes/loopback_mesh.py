@@ -20,7 +20,7 @@ from tests.fakes.mesh_nodes import make_node
 from tests.fakes.ports import reserve_port
 from tests.fakes.router_disk import MemoryStore
 from tests.fakes.until import until
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.datapath.control_messages import ControlCodec
 from weave_cli.router.mesh.dialling.schedule import DirectTarget
 from weave_cli.router.mesh.topology import topology_features

@@ -6,7 +6,7 @@ import random
 from collections.abc import Mapping
 from typing import Any
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.mesh.topology import topology_features
 from weave_cli.router.wire.intro import Features

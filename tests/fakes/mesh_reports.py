@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Mapping
 
 from weave_cli import __version__
 from weave_cli.base.connection_failures import Failure, FailureCode
-from weave_cli.router_api.report.connections import format_failure
+from weave_cli.diagnosis.connections import format_failure
 from weave_cli.router_api.report.ipam import RingEntry
 from weave_cli.router_api.report.mesh import ROUND_TRIP, FallbackCode, LocalConnection, Peer, RefusedHost
 from weave_cli.router_api.report.reports import NO_VERSION_CHECK, Report

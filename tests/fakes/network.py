@@ -15,7 +15,7 @@ from tests.fakes.gossip import FakeWordChannel
 from tests.fakes.mesh_nodes import PORT, features_of, peer_name
 from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.dialling.schedule import DirectTarget
 from weave_cli.router.mesh.events import CloseConnection, DataPending, Dial, PeersForgotten, RoutesChanged
 from weave_cli.router.mesh.gossip import Channel

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.membership import Membership
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.mesh.peers import UpdateResult

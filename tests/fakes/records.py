@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import parse_any_address
 from weave_cli.net.roles import Role
 from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord, Health

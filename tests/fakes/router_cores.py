@@ -17,7 +17,7 @@ from tests.fakes.go_guard import GoGuard
 from tests.fakes.mesh_nodes import peer_name
 from tests.fakes.network import ConnectionEnd, FakeNetwork, Station
 from tests.fakes.router_disk import DiskCopy, MemoryStore, RouterDisk
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Cidr, parse_cidr
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.dns.registry.registry import CHANNEL as NAMES

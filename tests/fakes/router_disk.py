@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Cidr
 from weave_cli.router.ipam.address_pool import OwnedAddresses, SavedState
 from weave_cli.router.ipam.journal import RingOnDisk, SqliteJournal

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 
 from aiohttp import web
 
-from tests.fakes.router_api import CannedResponse, FakeRouterApi
+from tests.fakes.fake_router import CannedResponse, FakeRouterApi
 
 __all__ = ["CannedResponse", "CannedRouterApi", "serving"]
 

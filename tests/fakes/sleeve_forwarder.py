@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from tests.fakes.sleeve_frames import PeerFrame, decode_frames, encode_frames
-from weave_cli.base.names import PeerName, pack_peer_name
+from weave_cli.base.peer_names import PeerName, pack_peer_name
 from weave_cli.router.datapath.forwarder.checksum_offload import Captured, complete_checksum
 from weave_cli.router.datapath.forwarder.forwarder import CleartextFilter, FrameForwarder
 from weave_cli.router.datapath.forwarder.messages import (

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName, pack_peer_name, unpack_peer_name
+from weave_cli.base.peer_names import PeerName, pack_peer_name, unpack_peer_name
 from weave_cli.router.datapath.forwarder.sleeve_packets import FRAME_HEADER_LEN
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection
 
+from weave_cli.base.constants import host_link
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import host_link
 from weave_cli.plugin.veth_pairs import VethPairs
 
 

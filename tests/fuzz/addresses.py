@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.fakes.allocators import FakeAllocatorMesh
 from tests.fuzz.seeds import recorded, with_choice
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.router.ipam.messages import UnicastKind, decode_state, encode_reserve_request
 from weave_cli.router.ipam.operations import PendingAllocation

@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.fakes.sleeve_forwarder import ADDRESS_A, KEY, A, B, C, Host
 from tests.fakes.sleeve_frames import PeerFrame, encode_frames
 from tests.fuzz import sleeve
-from weave_cli.base.names import pack_peer_name
+from weave_cli.base.peer_names import pack_peer_name
 from weave_cli.router.datapath.forwarder.sleeve_packets import ETHERNET_HEADER_LEN
 
 _MAX_PAYLOAD = 65507

@@ -7,7 +7,7 @@ from tests.fakes.names import make_resolver
 from tests.fakes.records import FakeTopology, make_record
 from tests.fuzz.seeds import with_choice
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.dns.records.messages import Digest, RecordRequest, Stamp, Update, decode_message
 from weave_cli.router.dns.records.replication import RecordReplicator
 from weave_cli.router.dns.registry.registry import NameRegistry

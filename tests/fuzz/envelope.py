@@ -8,7 +8,7 @@ from tests.fakes.gossip import FakeWordChannel
 from tests.fakes.mesh_nodes import features_of, make_node
 from tests.fuzz.seeds import recorded, with_choice
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.wire.messages import (
     Gossip,

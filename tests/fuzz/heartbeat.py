@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.datapath.overlay.interface import Neighbour
 from weave_cli.router.datapath.vxlan.connection import VxlanConnection
 from weave_cli.router.datapath.vxlan.heartbeat import (

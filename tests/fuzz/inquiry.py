@@ -11,7 +11,7 @@ from typing import Any
 
 from tests.fakes.inquiry_service import make_inquiry_service
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.peers.inquiries import InquiryService
 from weave_cli.router.peers.inquiry_messages import (
     FACTS,

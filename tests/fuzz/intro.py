@@ -6,7 +6,7 @@ from contextlib import suppress
 
 from tests.fuzz.seeds import recorded
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.wire.intro import HEADER_SIZE, Features, negotiate_version
 
 

@@ -9,7 +9,7 @@ from tests.fakes.directory import NullChannel
 from tests.fuzz.seeds import with_choice
 from tests.sim.lease_network import LeaseHost
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.router.ipam.leases.messages import Ballot, Kind, Lease, Message, decode_message, encode_message
 from weave_cli.router.ipam.leases.own_lease import Leases

@@ -6,7 +6,7 @@ from contextlib import suppress
 from unittest.mock import Mock
 
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.host_keys import HostKey
 from weave_cli.router.members.channel import Update, decode_update
 from weave_cli.router.members.listing import list_members

@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.fakes.directory import AllPeersKnown, NullChannel
 from tests.fuzz.seeds import recorded, with_choice
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.dns.registry.entries import NameEntry, wire_order
 from weave_cli.router.dns.registry.gossip import KnownStates, decode_message, encode_message
 from weave_cli.router.dns.registry.registry import NameRegistry

@@ -6,9 +6,9 @@ from unittest.mock import Mock
 
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.escaping import is_plain_word
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.networks.host_reports import HostReport, HostReports, ReportUpdate
-from weave_cli.router_api.network_copies import Copy, CopyState, Member
+from weave_cli.router_api.network_copies import ConnectedContainer, Copy, CopyState
 
 _US = PeerName(1)
 _THEM = PeerName(2)
@@ -29,7 +29,9 @@ def seeds() -> list[bytes]:
             uid=uid,
             release="0.6.0",
             running=frozenset({"0123456789ab"}),
-            problems={network: Copy(CopyState.BLOCKED, 3, ("a=\n",), (Member(container, "10.32.0.1"),))},
+            problems={
+                network: Copy(CopyState.BLOCKED, 3, ("a=\n",), (ConnectedContainer(container, "10.32.0.1"),))
+            },
             exposures={"shop": {"addresses": ["10.32.0.2/24"], "allowFrom": []}},
         )
         for uid, network, container in ((_UID, "a", "b"), (8, "a", "b"), (_UID, "a;", "b"), (_UID, "a", "b;"))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.fakes.directory import AllPeersKnown
 from tests.fuzz.seeds import with_choice
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.network_definition import MAX_VERSION, Definition
 from weave_cli.router.mesh.gossip import GossipData
 from weave_cli.router.networks.channel import NetworkChannel

@@ -8,7 +8,8 @@ from unittest.mock import Mock
 from tests.fakes.placements import make_placement
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.json_values import Json, encode_compact
-from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name
+from weave_cli.diagnosis.placements import list_placement_problems
 from weave_cli.router.placements.channel import (
     Entry,
     Greeting,
@@ -20,7 +21,6 @@ from weave_cli.router.placements.channel import (
 )
 from weave_cli.router.placements.takeovers import list_new_cut_offs, restrict
 from weave_cli.router_api.placements import CutOff, HostPlacements, Source, format_host, parse_host
-from weave_cli.router_api.report.placements import list_placement_problems
 
 _US, _THEM = PeerName(1), PeerName(2)
 _OWN = HostPlacements((make_placement("db"),))

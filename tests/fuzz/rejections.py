@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.rejections import Rejections
 
 _SENDER = PeerName(2)

@@ -7,7 +7,7 @@ from typing import Final
 from tests.fakes.sleeve_frames import PeerFrame, decode_frames, encode_frames
 from tests.fuzz.seeds import recorded, with_choice
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.networks import AUTOMATIC
 from weave_cli.net.packets import internet_checksum
 from weave_cli.router.datapath.forwarder.encryption import PacketOpener, PacketSealer

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.fuzz.seeds import recorded
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.peers import Peer, PeerTable, TopologyLink
 from weave_cli.router.mesh.topology_codec import (
     _LINKS,

@@ -6,7 +6,7 @@ from functools import cache
 from typing import Final
 
 from tests.fuzz.seeds import recorded
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.join_token import JOIN_HEADER
 from weave_cli.router.wire.connection import Introduced, WireConnection, WireEvent
 from weave_cli.router.wire.frames import frame_message

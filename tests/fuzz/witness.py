@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.witnesses import Witnesses
 
 

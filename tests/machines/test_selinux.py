@@ -8,7 +8,7 @@ from tests.lab.helpers.checks import until
 from tests.machines.checks import SETTLE_S
 from tests.machines.machine import Machine
 from tests.machines.matrix import SELINUX
-from weave_cli.base.names import image_name
+from weave_cli.base.constants import image_name
 
 _LAUNCH_S = 900.0
 _DENIALS = "journalctl -b -o cat | grep -E 'avc: +denied .* scontext=[^ ]*:(spc_t|container_t):'"

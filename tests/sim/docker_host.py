@@ -10,11 +10,11 @@ from dataclasses import dataclass, replace
 from types import SimpleNamespace
 
 from tests.sim.addresses.daemon import MemoryJournal
-from weave_cli.attach.addresses import messages
-from weave_cli.attach.addresses.controller import AddressController, Timing
-from weave_cli.attach.addresses.table import AddressTable, Key
+from weave_cli.addresses import messages
+from weave_cli.addresses.controller import AddressController, Timing
+from weave_cli.addresses.table import AddressTable, Key
+from weave_cli.base.constants import ANONYMOUS_OWNER, MESH_DRIVER, MESH_NETWORK, SHARED_KEY_OPTION
 from weave_cli.base.errors import DockerError, RouterError, WeaveError
-from weave_cli.base.names import ANONYMOUS_OWNER, MESH_DRIVER, MESH_NETWORK, SHARED_KEY_OPTION
 from weave_cli.engine import attachments, networks
 from weave_cli.engine.attachments import Attachment
 from weave_cli.engine.docker_network import DockerNetwork

@@ -11,7 +11,7 @@ from tests.fakes.mesh_nodes import peer_name
 from tests.fakes.network import Station
 from tests.fakes.router_cores import RouterNetwork
 from tests.fakes.router_disk import DiskCopy
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Cidr
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.leases.messages import CHANNEL

@@ -12,7 +12,7 @@ from tests.fakes.network import Station
 from tests.fakes.old_node import OldNode
 from tests.sim.lease_network import LeaseNetwork
 from weave_cli.base.connection_failures import MeshSides
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.merge.messages import CHANNEL, Kind, decode_message
 from weave_cli.router.mesh.node import MeshNode

@@ -8,7 +8,7 @@ from typing import Any
 from tests.fakes.allocator_parts import NoReserves
 from tests.fakes.network import Station
 from tests.sim.lease_network import LeaseNetwork
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Cidr
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.messages import CHANNEL, UnicastKind

@@ -6,7 +6,7 @@ import pytest
 
 from tests.fakes.allocators import FakeAllocatorMesh, FakePeer
 from tests.sim.seeds import with_seeds
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Cidr
 from weave_cli.net.ipam_init import IpamInit
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.fakes.allocators import FakeAllocatorMesh, FakePeer, copy_of
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.ipam_init import IpamInit
 
 pytestmark = pytest.mark.sim

@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.host_keys import HostKey
 from weave_cli.router.members.roster import RETENTION_S, Roster
 

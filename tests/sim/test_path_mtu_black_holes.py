@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.overlays import VXLAN_OVERHEAD
 from weave_cli.router.datapath.forwarder.sleeve_packets import path_overhead
 from weave_cli.router.datapath.overlay.interface import (

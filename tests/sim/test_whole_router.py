@@ -19,7 +19,7 @@ from tests.placements import Placement, PlacementHistory
 from tests.sim.docker_host import Container
 from tests.sim.lease_network import EXPIRY_S
 from tests.sim.shared_networks import Host, Mesh
-from weave_cli.base.names import IP_RANGE_OPTION
+from weave_cli.base.constants import IP_RANGE_OPTION
 from weave_cli.net.addresses import format_address
 
 pytestmark = pytest.mark.sim

@@ -18,7 +18,7 @@ _BARE_TASKS = {
     "daemon/supervision.py:supervise": "the mechanism for long-lived tasks",
     "daemon/tasks.py:start": "the mechanism for short tasks",
     "daemon/tasks.py:run_until": _AWAITED,
-    "attach/registrar/work_queue.py:put_read": "it makes one request, whose result the queued work reads",
+    "registrar/work_queue.py:put_read": "it makes one request, whose result the queued work reads",
     "engine/async_client.py:inspect": _SHARED,
     "plugin/gateway_keeper.py:_wait_for_bridge": _SHARED,
     "plugin/ipam/last_address.py:_is_docker_starting": _SHARED,

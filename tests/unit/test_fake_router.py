@@ -6,7 +6,7 @@ from contextlib import suppress
 
 import pytest
 
-from tests.fakes.router_api import running_router
+from tests.fakes.fake_router import running_router
 
 
 @pytest.mark.parametrize("iterations", range(6))

@@ -1,1 +1,1 @@
-"""Attaching running containers to the network, and registering their DNS names."""
+"""Attaches running containers to the network, and detaches them."""

@@ -10,18 +10,18 @@ from contextlib import suppress
 from functools import partial
 from typing import TypeVar, cast
 
-from weave_cli.attach.addresses.attempt import AttachCall, Free, ListOwned, Obtain, Procedure
+from weave_cli.addresses.attempt import AttachCall, Free, ListOwned, Obtain, Procedure
 from weave_cli.attach.allocation_wait import explaining_wait
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError, UsageError, WeaveError
 from weave_cli.base.lock import host_lock
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
-from weave_cli.deploy.router_call import explain_unreachable, explaining_unreachable, is_router_down
 from weave_cli.engine import lookup
 from weave_cli.engine.container_values import CONTAINER_ID
 from weave_cli.host.devices.bridge_addresses import list_addresses_or_warn
 from weave_cli.host.devices.guest import read_guest
+from weave_cli.local.router_call import explain_unreachable, explaining_unreachable, is_router_down
 from weave_cli.net.addresses import AddressSpec, Cidr, Fixed, FromSubnet, check_assignable, list_unused
 from weave_cli.net.ipv6 import derive_address6
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError

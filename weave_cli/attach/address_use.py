@@ -8,11 +8,18 @@ from typing import Final
 
 from weave_cli.attach.address_fixes import advise_on_replacement
 from weave_cli.base.clock import poll
+from weave_cli.base.constants import BRIDGE, EXPOSE_OWNER, PLUGIN_DRIVERS
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.fixes import Fix, Message
-from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, PLUGIN_DRIVERS
 from weave_cli.base.reporter import Reporter
+from weave_cli.diagnosis.address_use import (
+    AddressSource,
+    UnrecordedAddress,
+    UsedAddress,
+    find_shared,
+    find_unrecorded,
+)
 from weave_cli.engine import lookup
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.container_values import RunningContainer, read_endpoints, read_networks, read_row_name
@@ -22,13 +29,6 @@ from weave_cli.host.netlink.netns import read_interfaces
 from weave_cli.net.addresses import Cidr, format_address, parse_address, parse_cidr
 from weave_cli.router_api.network_calls import list_host_copies, list_network_entries
 from weave_cli.router_api.network_copies import CopyState
-from weave_cli.router_api.report.address_use import (
-    AddressSource,
-    UnrecordedAddress,
-    UsedAddress,
-    find_shared,
-    find_unrecorded,
-)
 from weave_cli.router_api.report.networks import NetworkProblem, to_problem
 from weave_cli.router_api.sync import RouterClient
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 
+from weave_cli.base.constants import BRIDGE, VXLAN_DEVICE
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import BRIDGE, VXLAN_DEVICE
 from weave_cli.base.plan import PlannedAction, removal, removals
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings

@@ -9,10 +9,10 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
+from weave_cli.base.constants import DEFAULT_DOMAIN, DNS_PORT
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import HostError, RouterError
 from weave_cli.base.host_port import WILDCARDS, parse_host_port
-from weave_cli.base.names import DEFAULT_DOMAIN, DNS_PORT
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.host.netlink.interfaces import find_dns_address
@@ -97,7 +97,7 @@ def find_domain(settings: Settings, *, waits: bool = False) -> str | None:
     except RouterUnreachableError as error:
         if not waits or isinstance(error, RouterHangsError):
             return DEFAULT_DOMAIN
-    from weave_cli.deploy.router_call import wait_for_router  # loads the Docker SDK
+    from weave_cli.local.router_call import wait_for_router  # loads the Docker SDK
 
     wait_for_router(settings, needs_docker=False)
     return find_domain(settings)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import Final
 
-from weave_cli.base.names import HTTP_ADDRESS
+from weave_cli.base.constants import HTTP_ADDRESS
 
 #: On the host. It is a tmpfs, so sockets do not survive a reboot.
 RUN_DIRECTORY: Final = "/run/weave"

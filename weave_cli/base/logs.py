@@ -7,9 +7,9 @@ import sys
 import time
 from typing import Final
 
+from weave_cli.base.constants import LOG_LEVELS
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.escaping import escape_line, escape_terminal, redact_passwords
-from weave_cli.base.names import LOG_LEVELS
 
 log = logging.getLogger(__name__)
 

@@ -12,6 +12,16 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
+from weave_cli.base.constants import (
+    DOCKER_BRIDGE,
+    HTTP_ADDRESS,
+    MESH_PORT,
+    PLUGIN_CONTAINER,
+    PROXY_CONTAINER,
+    PROXY_PORT,
+    PROXY_SOCKET,
+    ROUTER_CONTAINER,
+)
 from weave_cli.base.control_socket import TcpChanges
 from weave_cli.base.docker_endpoint import (
     Endpoint,
@@ -23,16 +33,6 @@ from weave_cli.base.docker_endpoint import (
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import UsageError
 from weave_cli.base.host_port import parse_listener, split_url
-from weave_cli.base.names import (
-    DOCKER_BRIDGE,
-    HTTP_ADDRESS,
-    MESH_PORT,
-    PLUGIN_CONTAINER,
-    PROXY_CONTAINER,
-    PROXY_PORT,
-    PROXY_SOCKET,
-    ROUTER_CONTAINER,
-)
 
 #: The oldest supported Docker Engine.
 MIN_ENGINE_VERSION: Final = "20.10"

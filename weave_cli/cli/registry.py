@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
+from weave_cli.base.constants import CONFIG_DIRECTORY, ROUTER_CONTAINER
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import CONFIG_DIRECTORY, ROUTER_CONTAINER
 
 
 class CommandEntry(NamedTuple):

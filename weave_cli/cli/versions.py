@@ -9,8 +9,8 @@ from weave_cli.base.errors import WeaveError
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.output.progress import Progress
-from weave_cli.deploy.builds import SWARM_PLUGIN, list_versions, warn_about_outdated
 from weave_cli.deploy.proxy_bypass import bypass_proxy
+from weave_cli.local.builds import SWARM_PLUGIN, list_versions, warn_about_outdated
 
 
 def show_versions(*, needs_docker: bool = True) -> None:

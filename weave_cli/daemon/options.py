@@ -16,7 +16,7 @@ from enum import Enum
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from weave_cli import __version__
-from weave_cli.base.names import LOG_LEVELS
+from weave_cli.base.constants import LOG_LEVELS
 from weave_cli.net.only_networks import parse_only_networks
 
 if TYPE_CHECKING:

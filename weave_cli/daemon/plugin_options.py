@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from weave_cli.base import names
+from weave_cli.base import constants
 from weave_cli.daemon.options import DaemonOptions, Section, multicast_switch, only_networks_option
 from weave_cli.net.reserved_networks import check_not_reserved
 
@@ -27,7 +27,7 @@ class PluginOptions(DaemonOptions):
         "--mesh-network-name",
         "NAME",
         "Docker network to create; empty: none (default weave)",
-        default=names.MESH_NETWORK,
+        default=constants.MESH_NETWORK,
         normalize=_normalize_network,
         reaches_managed=False,
     )
@@ -37,13 +37,13 @@ class PluginOptions(DaemonOptions):
         "--socket",
         "PATH",
         "Socket of the driver for multi-host networks; empty: none",
-        default=f"{names.PLUGIN_SOCKET_DIRECTORY}/{names.GLOBAL_DRIVER}.sock",
+        default=f"{constants.PLUGIN_SOCKET_DIRECTORY}/{constants.GLOBAL_DRIVER}.sock",
     )
     mesh_socket: str = Section.INTERNAL.option(
         "--meshsocket",
         "PATH",
         "Socket of the driver for the default network; empty: none",
-        default=f"{names.PLUGIN_SOCKET_DIRECTORY}/{names.MESH_DRIVER}.sock",
+        default=f"{constants.PLUGIN_SOCKET_DIRECTORY}/{constants.MESH_DRIVER}.sock",
     )
     swarm_socket: str = ""
     managed: bool = Section.INTERNAL.switch(
@@ -60,5 +60,5 @@ class PluginOptions(DaemonOptions):
         "--journal",
         "PATH",
         "Database that survives restarts",
-        default=f"{names.STATE_DIRECTORY}/{names.PLUGIN_STATE}/plugin.db",
+        default=f"{constants.STATE_DIRECTORY}/{constants.PLUGIN_STATE}/plugin.db",
     )

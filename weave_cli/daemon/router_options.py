@@ -7,20 +7,12 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
+from weave_cli.base.constants import DEFAULT_DOMAIN, DOCKER_BRIDGE, HTTP_ADDRESS, MESH_PORT, STATE_DIRECTORY
 from weave_cli.base.control_socket import TcpChanges
 from weave_cli.base.durations import parse_lease
 from weave_cli.base.errors import UsageError
 from weave_cli.base.host_port import join_host_port, parse_listener
-from weave_cli.base.names import (
-    DEFAULT_DOMAIN,
-    DOCKER_BRIDGE,
-    HTTP_ADDRESS,
-    MESH_PORT,
-    STATE_DIRECTORY,
-    PeerName,
-    format_peer_name,
-    parse_peer_name,
-)
+from weave_cli.base.peer_names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.daemon.options import DaemonOptions, Section, only_networks_option
 from weave_cli.net.addresses import Cidr, Cidr6, normalize_ip, parse_subnet, parse_trusted_subnets
 from weave_cli.net.ipam_init import IpamInit, parse_ipam_init

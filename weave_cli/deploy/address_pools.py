@@ -13,10 +13,10 @@ from contextlib import suppress
 from ipaddress import IPv4Network
 from typing import Any, Final, NamedTuple
 
+from weave_cli.base.constants import DEFAULT_RANGE, DOCKER_GATEWAY_BRIDGE
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import HostError
 from weave_cli.base.fixes import Fix, Message, advise, decide
-from weave_cli.base.names import DEFAULT_RANGE, DOCKER_GATEWAY_BRIDGE
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.deploy.gateway_isolator import should_isolate

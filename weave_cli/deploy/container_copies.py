@@ -11,9 +11,9 @@ from typing import Any, Final
 
 from docker.errors import APIError, NotFound
 
+from weave_cli.base.constants import PASSWORD_FILE
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import DockerError
-from weave_cli.base.names import PASSWORD_FILE
 from weave_cli.base.password_file import read_password
 from weave_cli.engine import lookup
 from weave_cli.engine.connection.client import Docker, docker_errors

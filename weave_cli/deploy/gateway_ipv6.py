@@ -7,8 +7,8 @@ they all appear to come from the bridge's own address.
 from __future__ import annotations
 
 from weave_cli import __version__
+from weave_cli.base.constants import DOCKER_GATEWAY_BRIDGE, LABEL, PLUGIN_DRIVERS
 from weave_cli.base.errors import DockerError, HostError
-from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, LABEL, PLUGIN_DRIVERS
 from weave_cli.deploy.gateway_isolator import should_isolate
 from weave_cli.deploy.new_gateway import create_new_gateway
 from weave_cli.engine import lookup, networks

@@ -13,8 +13,8 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
+from weave_cli.base.constants import DOCKER_DIRECTORY
 from weave_cli.base.host_files import HOST_FILES, on_host, real_host_path
-from weave_cli.base.names import DOCKER_DIRECTORY
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.plugin_options import CONTAINERS_MOUNT, CONTAINERS_OPTION
 from weave_cli.deploy.config import flags

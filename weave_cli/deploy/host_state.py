@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from hashlib import sha256
 from typing import Any, Final, NamedTuple
 
+from weave_cli.base.constants import DEFAULT_RANGE
 from weave_cli.base.fixes import Fix, Safe, paste
-from weave_cli.base.names import DEFAULT_RANGE
 from weave_cli.deploy.config import flags
 from weave_cli.deploy.config.host_config import HostConfig
 from weave_cli.deploy.config.launch_options import COMPONENTS, Component

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 from docker.errors import NotFound
 
-from weave_cli.base.names import SWARM_DRIVER
+from weave_cli.base.constants import SWARM_DRIVER
 from weave_cli.deploy.own_containers import make_labels
 from weave_cli.deploy.tar_streams import add_member, drain
 from weave_cli.engine.connection.client import Docker, docker_errors, ignoring_error

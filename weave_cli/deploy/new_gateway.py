@@ -8,7 +8,7 @@ from ipaddress import IPv4Network
 
 from docker.types import IPAMPool
 
-from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, PLUGIN_DRIVERS
+from weave_cli.base.constants import DOCKER_GATEWAY_BRIDGE, PLUGIN_DRIVERS
 from weave_cli.deploy.address_pools import list_next_subnets
 from weave_cli.engine import gateway_network, lookup, networks
 from weave_cli.engine.api_types import NetworkRow

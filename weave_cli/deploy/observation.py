@@ -7,14 +7,14 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import replace
 
+from weave_cli.base.constants import MULTICAST_OPTION, OPTIONS_LABEL, PASSWORD_FILE
 from weave_cli.base.errors import RouterError, StoreError
-from weave_cli.base.names import MULTICAST_OPTION, OPTIONS_LABEL, PASSWORD_FILE
 from weave_cli.base.settings import Settings
 from weave_cli.deploy import own_containers
 from weave_cli.deploy.config import flags
 from weave_cli.deploy.config.host_config import HostConfig, read_config
 from weave_cli.deploy.config.launch_options import COMPONENTS, Component, container_name
-from weave_cli.deploy.config.recovery import has_password, parse_command, parse_managed
+from weave_cli.deploy.config.lost_options import has_password, parse_command, parse_managed
 from weave_cli.deploy.config.values import Values, expand_values
 from weave_cli.deploy.container_copies import read_file
 from weave_cli.deploy.host_state import (

@@ -18,9 +18,9 @@ from docker.types import Mount as DockerMount
 from docker.utils import version_lt
 
 from weave_cli import __version__
+from weave_cli.base.constants import COMPONENT_LABEL, LABEL, NO_UPDATE_LABELS, PASSWORD_FILE, image_name
 from weave_cli.base.error_codes import Code, ExitStatus
 from weave_cli.base.errors import DockerError
-from weave_cli.base.names import COMPONENT_LABEL, LABEL, NO_UPDATE_LABELS, PASSWORD_FILE, image_name
 from weave_cli.base.secret_files import CONTAINER_KEY
 from weave_cli.base.settings import RESTARTED
 from weave_cli.deploy.config.extra_options import ExtraOptions, add_to_host_config

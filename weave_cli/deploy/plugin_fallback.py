@@ -21,9 +21,9 @@ from socketserver import ThreadingUnixStreamServer
 from typing import Final
 
 from weave_cli.base.clock import read_steady
+from weave_cli.base.constants import ABSENCE_FILE, PLUGIN_DRIVERS, PLUGIN_SOCKET_DIRECTORY
 from weave_cli.base.directories import make_directory
 from weave_cli.base.host_files import on_host
-from weave_cli.base.names import ABSENCE_FILE, PLUGIN_DRIVERS, PLUGIN_SOCKET_DIRECTORY
 from weave_cli.base.reporter import Reporter
 from weave_cli.deploy.plugin_sockets import DIRECTORY, has_listener
 from weave_cli.engine.restarts.plugin_handshake import IS_STOPPING, Handshake

@@ -16,9 +16,7 @@ from typing import Final, Literal
 
 import requests
 
-from weave_cli.base.host_files import resolve_plugin_socket
-from weave_cli.base.http_session import open_session
-from weave_cli.base.names import (
+from weave_cli.base.constants import (
     HOST_PROC_MOUNT,
     LEAKS_CALL,
     MESH_DRIVER,
@@ -26,6 +24,8 @@ from weave_cli.base.names import (
     PLUGIN_SOCKET_DIRECTORY,
     SWARM_SOCKET,
 )
+from weave_cli.base.host_files import resolve_plugin_socket
+from weave_cli.base.http_session import open_session
 from weave_cli.base.unix_connection import connect_unix
 from weave_cli.router_api.report.leaks import Leaks
 

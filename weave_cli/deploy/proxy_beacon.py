@@ -10,10 +10,10 @@ from contextlib import suppress
 from typing import Final
 
 from weave_cli.base.clock import poll
+from weave_cli.base.constants import DOCKER_DIRECTORY, PROXY_BEACON, PROXY_CONTAINER
 from weave_cli.base.docker_endpoint import may_lead_to
 from weave_cli.base.errors import DockerError, UsageError
 from weave_cli.base.host_files import on_host
-from weave_cli.base.names import DOCKER_DIRECTORY, PROXY_BEACON, PROXY_CONTAINER
 from weave_cli.base.settings import Settings
 from weave_cli.base.unix_connection import connect_unix, is_served_by_root
 from weave_cli.deploy.systemd.services import has_just_started

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 
+from weave_cli.base.constants import PROXY_CONTAINER, PROXY_PORT
 from weave_cli.base.docker_endpoint import may_lead_to
 from weave_cli.base.errors import DockerError, WeaveError
-from weave_cli.base.names import PROXY_CONTAINER, PROXY_PORT
 from weave_cli.base.settings import Settings, read_original_settings, read_settings, restore_docker_host
 from weave_cli.deploy.config import flags
 from weave_cli.deploy.config.host_config import read_config

@@ -17,11 +17,11 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.base.atomic_files import replace_file, sync_path
+from weave_cli.base.constants import PLUGIN_CONTAINER, PLUGIN_STATE
 from weave_cli.base.directories import make_directory
 from weave_cli.base.errors import StoreError
 from weave_cli.base.host_files import on_host, real_host_path
 from weave_cli.base.interrupts import undone_by
-from weave_cli.base.names import PLUGIN_CONTAINER, PLUGIN_STATE
 from weave_cli.base.password_file import split_passwords
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.secret_files import DATABASE_FILE, MEMBERS_FILE, RESTORED_FILE, SHARE_FILE

@@ -12,8 +12,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
+from weave_cli.base.constants import LABEL, PLUGIN_STATE, WAIT_PROGRAM, WAIT_VOLUME
 from weave_cli.base.host_files import on_host, real_host_path
-from weave_cli.base.names import LABEL, PLUGIN_STATE, WAIT_PROGRAM, WAIT_VOLUME
 from weave_cli.base.secret_files import MEMBERS_FILE, NETWORK_FILE, RESTORED_FILE
 from weave_cli.deploy.config.host_config import list_config_files
 from weave_cli.deploy.own_containers import inspect_volume, read_volume_path

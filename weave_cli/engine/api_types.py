@@ -93,7 +93,7 @@ class RequestedMount(TypedDict):
     Target: str
 
 
-class HostConfig(TypedDict):
+class ContainerHostConfig(TypedDict):
     NetworkMode: str
     IpcMode: str
     PidMode: str
@@ -134,7 +134,7 @@ class ContainerDetails(TypedDict):
     RestartCount: int
     State: ContainerState
     Config: ContainerConfig
-    HostConfig: HostConfig
+    HostConfig: ContainerHostConfig
     NetworkSettings: NetworkSettings
     Mounts: list[Mount] | None
 

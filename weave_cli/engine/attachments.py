@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from weave_cli.base.names import ALL_DRIVERS
+from weave_cli.base.constants import ALL_DRIVERS
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.container_values import SHORT_ID_LENGTH, STOPPED_STATUSES, read_endpoints, read_row_name
 from weave_cli.engine.docker_network import DockerNetwork, decode_network

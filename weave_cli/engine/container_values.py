@@ -9,9 +9,7 @@ from datetime import datetime
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from weave_cli.base.error_codes import Code, ExitStatus
-from weave_cli.base.errors import DockerError
-from weave_cli.base.names import (
+from weave_cli.base.constants import (
     COMPONENT_LABEL,
     CONTENT_LABEL,
     DISCOVERY_DIRECTORY,
@@ -20,6 +18,8 @@ from weave_cli.base.names import (
     WAIT_MOUNTS,
     WAIT_PROGRAM,
 )
+from weave_cli.base.error_codes import Code, ExitStatus
+from weave_cli.base.errors import DockerError
 
 if TYPE_CHECKING:
     from weave_cli.engine.api_types import (

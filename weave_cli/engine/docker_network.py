@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from docker.types import IPAMConfig, IPAMPool
 
 from weave_cli import __version__
-from weave_cli.base.names import ISOLATED_OPTION, LABEL, MESH_DRIVER
+from weave_cli.base.constants import ISOLATED_OPTION, LABEL, MESH_DRIVER
 from weave_cli.net.addresses import is_ipv6
 from weave_cli.net.container_isolation import ISOLATE_CONTAINERS, isolates_containers
 from weave_cli.net.ip_ranges import find_ip_range

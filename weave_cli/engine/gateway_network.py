@@ -10,8 +10,8 @@ from typing import Final, cast
 from docker.types import IPAMConfig, IPAMPool
 
 from weave_cli import __version__
+from weave_cli.base.constants import DOCKER_GATEWAY_BRIDGE, LABEL
 from weave_cli.base.errors import DockerError
-from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, LABEL
 from weave_cli.base.settings import is_older
 from weave_cli.engine import lookup, networks
 from weave_cli.engine.api_types import NetworkDetails, NetworkRow, Pool

@@ -12,9 +12,9 @@ from enum import Enum, auto
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from weave_cli import __version__
+from weave_cli.base.constants import DOCKER_GATEWAY_BRIDGE, LABEL, MTU_OPTION
 from weave_cli.base.escaping import join_words
 from weave_cli.base.go_booleans import TRUE_VALUES
-from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, LABEL, MTU_OPTION
 
 if TYPE_CHECKING:
     from weave_cli.engine.api_types import NetworkDetails

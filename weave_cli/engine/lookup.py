@@ -19,8 +19,8 @@ from docker import APIClient
 from docker.errors import NotFound, NullResource
 
 from weave_cli.base.busy_containers import note_busy
+from weave_cli.base.constants import SWARM_DRIVER
 from weave_cli.base.errors import DockerError
-from weave_cli.base.names import SWARM_DRIVER
 from weave_cli.base.settings import Settings
 from weave_cli.engine.connection.client import Docker, docker_api
 from weave_cli.engine.connection.errors import QueryError, UnexpectedResponseError

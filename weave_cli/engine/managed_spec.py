@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from weave_cli import __version__
-from weave_cli.base.names import (
+from weave_cli.base.constants import (
     DOCKER_DIRECTORY,
     PLUGIN_STATE,
     STATE_DIRECTORY,

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Final
 
 from docker.errors import NotFound
 
+from weave_cli.base.constants import PLUGIN_DRIVERS, SWARM_DRIVER
 from weave_cli.base.errors import DockerError
-from weave_cli.base.names import PLUGIN_DRIVERS, SWARM_DRIVER
 from weave_cli.engine import lookup
 from weave_cli.engine.connection.client import Docker, docker_errors, ignoring_error
 from weave_cli.engine.connection.errors import QueryError

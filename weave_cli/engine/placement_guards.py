@@ -16,7 +16,7 @@ from docker.errors import NotFound, create_api_error_from_http_exception
 from requests import HTTPError
 
 from weave_cli import __version__
-from weave_cli.base.names import GUARD_LABEL, LABEL, PROJECT_LABEL
+from weave_cli.base.constants import GUARD_LABEL, LABEL, PROJECT_LABEL
 from weave_cli.engine.api_types import NetworkRow
 from weave_cli.engine.connection.client import Docker, docker_errors, ignoring_error
 from weave_cli.engine.container_values import read_labels

@@ -15,8 +15,8 @@ from contextlib import AbstractContextManager, suppress
 from pathlib import Path
 from typing import Final
 
+from weave_cli.base.constants import BRIDGE, BRIDGE_VETH_PREFIX, TUNNEL_DEVICE
 from weave_cli.base.host_text import read_host_text, read_rows
-from weave_cli.base.names import BRIDGE, BRIDGE_VETH_PREFIX, TUNNEL_DEVICE
 from weave_cli.host.devices.wireguard import TUNNEL_TABLE
 from weave_cli.host.firewall.iptables import filters_bridges, has_br_netfilter
 from weave_cli.host.firewall.nftables import (

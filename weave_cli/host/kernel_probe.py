@@ -7,9 +7,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
+from weave_cli.base.constants import MESH_PORT, TUN_CONTROL
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host
-from weave_cli.base.names import MESH_PORT, TUN_CONTROL
 from weave_cli.host.devices.bridge import ensure_bridge
 from weave_cli.host.devices.tap import open_tap
 from weave_cli.host.devices.veth import create_endpoint_veth

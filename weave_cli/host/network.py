@@ -12,17 +12,17 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from weave_cli.base.error_codes import Code
-from weave_cli.base.errors import HostError
-from weave_cli.base.names import (
+from weave_cli.base.constants import (
     BRIDGE,
     TAP_DEVICE,
     TUNNEL_DEVICE,
     VXLAN6_DEVICE,
     VXLAN_DEVICE,
-    format_peer_name,
     is_our_veth,
 )
+from weave_cli.base.error_codes import Code
+from weave_cli.base.errors import HostError
+from weave_cli.base.peer_names import format_peer_name
 from weave_cli.host.devices.bridge import ensure_bridge, ensure_exposed, read_bridge, remove_other_ipv6
 from weave_cli.host.devices.bridge_ports import find_bridge_mtu, find_port_mtu, find_tunnel_mtu
 from weave_cli.host.devices.port_guard import release_docker_ports

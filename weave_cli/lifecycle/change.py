@@ -7,15 +7,15 @@ from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
 
+from weave_cli.base.constants import DEFAULT_RANGE
 from weave_cli.base.daemon_changes import announce_change
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import HostError, WeaveError
 from weave_cli.base.interrupts import FINISHED, INCOMPLETE, Interrupted, undoing, uninterruptible
-from weave_cli.base.names import DEFAULT_RANGE
 from weave_cli.deploy.config import flags
 from weave_cli.deploy.config.host_config import list_ignored
 from weave_cli.deploy.config.launch_options import COMPONENTS, Component, LaunchOptions
-from weave_cli.deploy.config.recovery import find_config, use_stored_name
+from weave_cli.deploy.config.lost_options import find_config, use_stored_name
 from weave_cli.deploy.config.stored_limit import list_only_networks
 from weave_cli.deploy.host_changes import list_host_changes
 from weave_cli.deploy.host_state import HostState

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from weave_cli.base.names import SWARM_DRIVER
+from weave_cli.base.constants import SWARM_DRIVER
 from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.deploy.config import flags
 from weave_cli.deploy.config.launch_options import COMPONENTS, Component

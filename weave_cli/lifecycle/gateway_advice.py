@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
+from weave_cli.base.constants import DOCKER_GATEWAY_BRIDGE, MTU_OPTION
 from weave_cli.base.docker_service import RESTART_COST, find_docker_service
 from weave_cli.base.fixes import Fix, advise, decide
-from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, MTU_OPTION
 from weave_cli.engine import gateway_network, lookup, networks
 from weave_cli.engine.api_types import ContainerDetails, NetworkDetails
 from weave_cli.engine.connection.client import Docker, read_engine_facts

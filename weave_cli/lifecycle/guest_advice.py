@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from weave_cli.base.constants import DOCKER_GATEWAY_BRIDGE
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.fixes import Fix, advise, decide
-from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
 from weave_cli.engine.api_types import NetworkDetails
 from weave_cli.engine.gateway_settings import is_isolated_by_docker
 from weave_cli.host.firewall.gateway_isolation import can_isolate, filters_all_bridges

@@ -13,7 +13,7 @@ from weave_cli.base.errors import StoreError, WeaveError
 from weave_cli.base.secret_files import DamagedFileError
 from weave_cli.deploy.config.host_config import HostConfig
 from weave_cli.deploy.config.launch_options import COMPONENTS, LaunchOptions
-from weave_cli.deploy.config.recovery import find_config
+from weave_cli.deploy.config.lost_options import find_config
 from weave_cli.deploy.helper import recovery_job
 from weave_cli.deploy.helper.mount_probe import remove_lost_probes
 from weave_cli.deploy.host_state import HostState
@@ -21,6 +21,7 @@ from weave_cli.deploy.observation import observe_processes
 from weave_cli.lifecycle import record
 from weave_cli.lifecycle.executor import execute
 from weave_cli.lifecycle.finish import plan_finish
+from weave_cli.lifecycle.lost_transaction import infer_transaction
 from weave_cli.lifecycle.membership.enrolment import Enrolment
 from weave_cli.lifecycle.observation import observe
 from weave_cli.lifecycle.operations import storage
@@ -28,7 +29,6 @@ from weave_cli.lifecycle.rollback import plan_rollback
 from weave_cli.lifecycle.session import LaunchSession, Session
 from weave_cli.lifecycle.steps import Step
 from weave_cli.lifecycle.transaction import Phase, Transaction
-from weave_cli.lifecycle.transaction_recovery import infer_transaction
 
 
 def find_transaction(session: Session, state: HostState) -> Transaction | None:

@@ -22,11 +22,11 @@ from weave_cli.deploy.config.values import (
 )
 from weave_cli.deploy.host_state import PASSWORD, HostState, Instance
 from weave_cli.deploy.state_files import find_state_directory, has_state
+from weave_cli.diagnosis.connections import find_failure, find_peer, is_self
 from weave_cli.lifecycle.goals import LaunchRequest
 from weave_cli.lifecycle.planner import Plan
 from weave_cli.lifecycle.session import Session
 from weave_cli.lifecycle.transaction import Goal
-from weave_cli.router_api.report.connections import find_failure, find_peer, is_self
 from weave_cli.router_api.report.mesh import LocalConnection
 from weave_cli.router_api.sync import CHANGE_TIMEOUT_S, RouterClient
 

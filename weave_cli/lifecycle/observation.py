@@ -7,11 +7,10 @@ from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import replace
 
+from weave_cli.base.constants import BRIDGE, WAIT_VOLUME, image_name
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import BRIDGE, WAIT_VOLUME, image_name
 from weave_cli.base.settings import Settings
 from weave_cli.deploy import own_containers
-from weave_cli.deploy.builds import is_outdated
 from weave_cli.deploy.config.host_config import HostConfig
 from weave_cli.deploy.config.launch_options import COMPONENTS, Component
 from weave_cli.deploy.helper.resume_container import list_resumers
@@ -22,6 +21,7 @@ from weave_cli.deploy.observation import map_instances, observe_daemons, read_de
 from weave_cli.deploy.state_files import find_state_directory
 from weave_cli.engine import lookup
 from weave_cli.engine.connection.client import Docker
+from weave_cli.local.builds import is_outdated
 
 
 def observe(

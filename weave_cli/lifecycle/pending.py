@@ -10,7 +10,7 @@ from weave_cli.base.escaping import quote_word
 from weave_cli.base.fixes import Fix, Safe, advise, decide, paste
 from weave_cli.base.settings import Settings, host_root
 from weave_cli.deploy.config.host_config import HostConfig, list_ignored
-from weave_cli.deploy.config.recovery import find_config, use_stored_name
+from weave_cli.deploy.config.lost_options import find_config, use_stored_name
 from weave_cli.deploy.helper import recovery_job
 from weave_cli.deploy.host_state import DefaultNetwork, NetworkSpec, Pending, describe_network, list_pending
 from weave_cli.deploy.observation import observe_daemons, read_default_networks

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from weave_cli.base.names import SWARM_DRIVER, image_name
+from weave_cli.base.constants import SWARM_DRIVER, image_name
 from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.deploy.config.launch_options import COMPONENTS, Component
 from weave_cli.deploy.config.values import Section, format_values, list_changed

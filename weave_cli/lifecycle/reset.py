@@ -7,17 +7,17 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 
+from weave_cli.base.constants import COMPONENT_LABEL, PLUGIN_CONTAINER, PROXY_CONTAINER, WAIT_VOLUME
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import DockerError, RouterError, UsageError, WeaveError
 from weave_cli.base.host_port import host_of
-from weave_cli.base.names import COMPONENT_LABEL, PLUGIN_CONTAINER, PROXY_CONTAINER, WAIT_VOLUME
 from weave_cli.base.plan import PlannedAction, removal, removals
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.secret_files import MEMBERS_FILE, NETWORK_FILE
 from weave_cli.base.settings import Settings
 from weave_cli.deploy import own_containers, volumes
 from weave_cli.deploy.config.host_config import config_path, list_config_files, remove_config, write_config
-from weave_cli.deploy.config.recovery import find_config, load_config
+from weave_cli.deploy.config.lost_options import find_config, load_config
 from weave_cli.deploy.config.stored_limit import list_only_networks, read_only_networks
 from weave_cli.deploy.helper import recovery_job
 from weave_cli.deploy.helper.resume_container import list_resumers
@@ -34,6 +34,7 @@ from weave_cli.deploy.state_files import (
     using_state,
 )
 from weave_cli.deploy.systemd import services
+from weave_cli.diagnosis.connections import find_peer
 from weave_cli.engine import lookup, networks
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.connection.docker_retry import DockerRetry
@@ -62,7 +63,6 @@ from weave_cli.lifecycle.user_owned_notices import report_left_alone
 from weave_cli.net.join_advice import describe_removal
 from weave_cli.net.only_networks import format_option
 from weave_cli.router_api.discovery_settings import migrate_settings
-from weave_cli.router_api.report.connections import find_peer
 from weave_cli.router_api.sync import RouterClient
 
 

@@ -11,9 +11,7 @@ from contextlib import nullcontext, suppress
 from dataclasses import replace
 from itertools import chain
 
-from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.errors import DockerError, WeaveError
-from weave_cli.base.names import (
+from weave_cli.base.constants import (
     GLOBAL_DRIVER,
     PROXY_CONTAINER,
     SHARED_LABEL,
@@ -21,11 +19,12 @@ from weave_cli.base.names import (
     WAIT_TIMEOUT_S,
     image_name,
 )
+from weave_cli.base.error_codes import NoticeCode
+from weave_cli.base.errors import DockerError, WeaveError
 from weave_cli.base.plan import PlannedAction, removal, removals
-from weave_cli.deploy.builds import is_outdated
 from weave_cli.deploy.config.host_config import HostConfig, write_config
 from weave_cli.deploy.config.launch_options import Component
-from weave_cli.deploy.config.recovery import add_daemons, find_config, load_config
+from weave_cli.deploy.config.lost_options import add_daemons, find_config, load_config
 from weave_cli.deploy.container_copies import ContainerCopy, copy_container
 from weave_cli.deploy.helper import recovery_job
 from weave_cli.deploy.helper.resume_container import create_resumer, stop_resumers
@@ -46,6 +45,7 @@ from weave_cli.lifecycle.operations.swarm_plugin import (
 )
 from weave_cli.lifecycle.session import Session
 from weave_cli.lifecycle.steps import Step
+from weave_cli.local.builds import is_outdated
 from weave_cli.net.reserved_networks import is_refused_by
 
 

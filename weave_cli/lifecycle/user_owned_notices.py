@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from weave_cli.base.names import BRIDGE, WAIT_VOLUME
+from weave_cli.base.constants import BRIDGE, WAIT_VOLUME
 from weave_cli.deploy import volumes
 from weave_cli.deploy.config.launch_options import Component
 from weave_cli.lifecycle.session import Session

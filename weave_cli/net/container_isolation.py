@@ -14,8 +14,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from weave_cli.base.constants import ISOLATED_OPTION
 from weave_cli.base.go_booleans import FALSE_VALUES
-from weave_cli.base.names import ISOLATED_OPTION
 
 #: The value of ISOLATED_OPTION, among both the driver's and the IPAM driver's options.
 ISOLATE_CONTAINERS: Final = "containers"

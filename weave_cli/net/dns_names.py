@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator, Sequence
 from typing import TypeVar
+
+from weave_cli.base.constants import MAX_DNS_NAME_LENGTH
+from weave_cli.base.errors import UsageError
 
 T = TypeVar("T")
 
@@ -27,3 +31,13 @@ def find_wildcard(name: str, find_entries: Callable[[str], Sequence[T]]) -> Sequ
         if find_entries(ancestor):
             break
     return ()
+
+
+def check_dns_name(name: str) -> None:
+    """Raise UsageError for a name that must not be added to weaveDNS. Not for stored or received names."""
+    if (length := len(name.removesuffix("."))) > MAX_DNS_NAME_LENGTH:
+        raise UsageError(f"the DNS name has {length} characters", hint=f"Use at most {MAX_DNS_NAME_LENGTH}.")
+    if re.search(r"[,\s]", name):
+        raise UsageError(
+            f"the DNS name {name!r} contains a comma or whitespace", hint="Add one name at a time."
+        )

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
+from weave_cli.base.constants import IP_RANGE_OPTION
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import IP_RANGE_OPTION
 from weave_cli.net.addresses import Cidr, is_ipv6, parse_subnet
 from weave_cli.net.ipv6 import parse_subnet6
 

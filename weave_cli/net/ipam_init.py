@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name, parse_peer_name
+from weave_cli.base.peer_names import UNKNOWN_PEER, PeerName, format_peer_name, parse_peer_name
 
 _HINT: Final = "Use consensus, consensus=NUMBER_OF_HOSTS, seed=PEER_NAME,... or observer."
 

@@ -15,9 +15,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
-from weave_cli.base.errors import UsageError
-from weave_cli.base.go_booleans import FALSE_VALUES, TRUE_VALUES
-from weave_cli.base.names import (
+from weave_cli.base.constants import (
     GLOBAL_DRIVER,
     IP_RANGE_OPTION,
     IPV6_OPTION,
@@ -27,6 +25,8 @@ from weave_cli.base.names import (
     SHARED_KEY_OPTION,
     SWARM_DRIVER,
 )
+from weave_cli.base.errors import UsageError
+from weave_cli.base.go_booleans import FALSE_VALUES, TRUE_VALUES
 from weave_cli.net.container_isolation import KEY_PREFIX, isolates_containers
 from weave_cli.net.network_definition import MAX_OPTIONS
 from weave_cli.net.networks import derive_isolated_network

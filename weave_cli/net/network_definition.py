@@ -16,9 +16,9 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Final
 
+from weave_cli.base.constants import IPV6_OPTION
 from weave_cli.base.errors import UsageError
 from weave_cli.base.json_values import Json, JsonError
-from weave_cli.base.names import IPV6_OPTION
 from weave_cli.net.addresses import Cidr, parse_subnet
 from weave_cli.net.container_isolation import isolates_containers, list_restrictions
 from weave_cli.net.ip_ranges import find_ip_range

@@ -11,9 +11,7 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
-from weave_cli.base.errors import UsageError
-from weave_cli.base.go_booleans import FALSE_VALUES
-from weave_cli.base.names import (
+from weave_cli.base.constants import (
     BRIDGE,
     GLOBAL_DRIVER,
     ISOLATED_OPTION,
@@ -23,6 +21,8 @@ from weave_cli.base.names import (
     VXLAN6_DEVICE,
     VXLAN_DEVICE,
 )
+from weave_cli.base.errors import UsageError
+from weave_cli.base.go_booleans import FALSE_VALUES
 from weave_cli.net.addresses import Cidr, is_ipv6, parse_any_cidr
 
 #: The VNI of the automatic network: "wev" in ASCII.

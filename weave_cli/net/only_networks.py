@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from enum import StrEnum
 from typing import Final
 
+from weave_cli.base.constants import MESH_NETWORK
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import MESH_NETWORK
 
 #: The name of a shared network.
 NETWORK_NAME: Final = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}", re.ASCII)

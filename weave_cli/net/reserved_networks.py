@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from weave_cli.base.constants import DOCKER_GATEWAY_BRIDGE
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
 from weave_cli.base.settings import is_older
 
 _RESERVED: Final = ("default", "bridge", "host", "none", DOCKER_GATEWAY_BRIDGE)

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping
 
 from weave_cli.attach.records import list_name_scopes, read_project
-from weave_cli.base.names import PROJECT_LABEL
+from weave_cli.base.constants import PROJECT_LABEL
 from weave_cli.engine.api_types import ContainerRow
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.lookup import list_container_rows, list_network_rows

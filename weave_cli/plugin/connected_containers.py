@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from weave_cli.attach.registrar.router_monitor import RouterMonitor
-from weave_cli.attach.registrar.work_queue import WorkQueue
-from weave_cli.base.names import ALL_DRIVERS
+from weave_cli.base.constants import ALL_DRIVERS
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.events import Event, NetworkEvent
 from weave_cli.engine.lookup import list_container_rows, list_network_rows
 from weave_cli.engine.network_references import read_by_name
+from weave_cli.registrar.router_monitor import RouterMonitor
+from weave_cli.registrar.work_queue import WorkQueue
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.container_calls import put_connected_containers
 

@@ -12,12 +12,12 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from weave_cli.attach.registrar.router_monitor import RouterMonitor
+from weave_cli.base.constants import DNS_PORT
 from weave_cli.base.errors import DockerError
-from weave_cli.base.names import DNS_PORT
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.events import ContainerEvent, Event
 from weave_cli.engine.restarts.saved_state import find_containers_directory, read_port_bindings
+from weave_cli.registrar.router_monitor import RouterMonitor
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.endpoints import put_dns_port
 

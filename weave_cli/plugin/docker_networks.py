@@ -12,8 +12,8 @@ from http import HTTPStatus
 from typing import Final
 
 from weave_cli.base.backoff import Backoff
+from weave_cli.base.constants import MESH_DRIVER, MULTICAST_OPTION
 from weave_cli.base.errors import DockerError, RouterError
-from weave_cli.base.names import MESH_DRIVER, MULTICAST_OPTION
 from weave_cli.daemon.supervision import PermanentError
 from weave_cli.daemon.tasks import Tasks, in_thread
 from weave_cli.engine.async_client import AsyncDockerClient

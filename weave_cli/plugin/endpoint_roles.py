@@ -5,9 +5,9 @@ from __future__ import annotations
 import os
 from typing import Final
 
+from weave_cli.base.constants import make_local_mac
 from weave_cli.base.errors import UsageError
 from weave_cli.base.go_booleans import FALSE_VALUES, TRUE_VALUES
-from weave_cli.base.names import make_local_mac
 from weave_cli.net.roles import HUB_MAC_PREFIX, HUB_OPTION, SPOKE_MAC_PREFIX, Role, read_role
 from weave_cli.plugin.protocol import CreateEndpointRequest
 

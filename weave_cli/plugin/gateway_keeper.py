@@ -21,9 +21,9 @@ from ipaddress import IPv4Network
 from typing import Final, NamedTuple
 
 from weave_cli.base.clock import read_steady
+from weave_cli.base.constants import DOCKER_GATEWAY_BRIDGE, PLUGIN_DRIVERS
 from weave_cli.base.errors import DockerError, HostError, StoreError, WeaveError
 from weave_cli.base.json_values import Json
-from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, PLUGIN_DRIVERS
 from weave_cli.deploy.gateway_ipv6 import (
     add_ipv6,
     has_ipv6_containers,

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from weave_cli.base.names import PLUGIN_STATE
+from weave_cli.base.constants import PLUGIN_STATE
 from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.net.container_isolation import isolates_containers
 from weave_cli.net.network_config import MULTICAST_FALLBACK_OPTION, NetworkConfig

@@ -19,10 +19,10 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from weave_cli.base.constants import HOST_PROC_MOUNT, PLUGIN_SOCKET_DIRECTORY, SWARM_SOCKET
 from weave_cli.base.directories import make_directory
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import resolve_plugin_socket
-from weave_cli.base.names import HOST_PROC_MOUNT, PLUGIN_SOCKET_DIRECTORY, SWARM_SOCKET
 from weave_cli.base.unix_connection import has_listener
 from weave_cli.host.system.unix_sockets import bind_unix_socket
 

@@ -15,9 +15,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.attach.addresses.table import AddressTable
+from weave_cli.addresses.table import AddressTable
+from weave_cli.base.constants import host_link
 from weave_cli.base.errors import DockerError, UsageError
-from weave_cli.base.names import host_link
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.lookup import list_running

@@ -13,8 +13,8 @@ import logging
 from collections.abc import Collection, Set
 from typing import Final
 
+from weave_cli.base.constants import PROJECT_LABEL, SHARED_LABEL
 from weave_cli.base.errors import StoreError
-from weave_cli.base.names import PROJECT_LABEL, SHARED_LABEL
 from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.journal_formats import complete_network_names

@@ -8,7 +8,7 @@ from dataclasses import replace
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
-from weave_cli.base.names import GLOBAL_DRIVER, SHARED_KEY_OPTION, SHARED_LABEL
+from weave_cli.base.constants import GLOBAL_DRIVER, SHARED_KEY_OPTION, SHARED_LABEL
 from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.container_isolation import list_restrictions

@@ -15,13 +15,13 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
-from weave_cli.attach.addresses.grants import AddressInUseError
-from weave_cli.attach.addresses.messages import GrantRequest
-from weave_cli.attach.addresses.runner import AddressRunner
-from weave_cli.attach.addresses.table import Key
+from weave_cli.addresses.grants import AddressInUseError
+from weave_cli.addresses.messages import GrantRequest
+from weave_cli.addresses.runner import AddressRunner
+from weave_cli.addresses.table import Key
 from weave_cli.base.clock import read_steady
+from weave_cli.base.constants import SWARM_DRIVER
 from weave_cli.base.errors import RouterError, StoreError, UsageError, WeaveError
-from weave_cli.base.names import SWARM_DRIVER
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.network_config import NetworkConfig, default_config, parse_config, unknown_options
@@ -65,7 +65,7 @@ class NetworkDriver:
     links: VethPairs
     addresses: AddressRunner
     endpoints: LocalEndpoints
-    admission: Admission
+    admission: EndpointPolicy
     gateway: GatewayKeeper
     joins: Joins
     unused_devices: UnusedDevices
@@ -199,7 +199,7 @@ class NetworkDriver:
 
 
 @dataclass(frozen=True)
-class Admission:
+class EndpointPolicy:
     """Decides whether a container may connect, and in which role. Raises WeaveError to refuse it."""
 
     journal: Journal

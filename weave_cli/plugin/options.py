@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 from collections.abc import Sequence
 
-from weave_cli.base.names import PLUGIN_SOCKET_DIRECTORY, SWARM_SOCKET
+from weave_cli.base.constants import PLUGIN_SOCKET_DIRECTORY, SWARM_SOCKET
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.options import parse_arguments
 from weave_cli.daemon.plugin_options import PluginOptions

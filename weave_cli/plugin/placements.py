@@ -13,8 +13,8 @@ from contextlib import suppress
 from typing import Final
 
 from weave_cli.base.backoff import Backoff
+from weave_cli.base.constants import MESH_NETWORK, PLACEMENT_LABEL, PROJECT_LABEL
 from weave_cli.base.errors import DockerError, RouterError, UsageError
-from weave_cli.base.names import MESH_NETWORK, PLACEMENT_LABEL, PROJECT_LABEL
 from weave_cli.daemon.tasks import Tasks, wait_for_event
 from weave_cli.engine.api_types import ContainerRow
 from weave_cli.engine.async_client import AsyncDockerClient

@@ -16,14 +16,14 @@ from typing import Final
 
 from weave_cli.base.atomic_files import replace_file
 from weave_cli.base.clock import read_steady
+from weave_cli.base.constants import DOCKER_GATEWAY_BRIDGE
 from weave_cli.base.errors import DockerError, HostError
-from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
 from weave_cli.daemon.tasks import time_to_tick
-from weave_cli.deploy.gateway_egress import list_egress_faults
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.host.changes import open_firewall_events, receive_pending
 from weave_cli.host.firewall.iptables import has_legacy_tables
 from weave_cli.host.system.sysctls import find_disabled_forwarding
+from weave_cli.local.gateway_egress import list_egress_faults
 from weave_cli.router_api.report.plugin_problems import PluginProblems
 
 log = logging.getLogger(__name__)

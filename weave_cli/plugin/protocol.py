@@ -10,9 +10,9 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
+from weave_cli.base.constants import guest_link
 from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.base.json_values import Json, JsonError
-from weave_cli.base.names import guest_link
 from weave_cli.engine.container_values import INTERFACE_NAME_OPTION, MAC_OPTION
 from weave_cli.net.addresses import (
     Cidr,

@@ -6,11 +6,11 @@ import asyncio
 from functools import partial
 from typing import Final
 
-from weave_cli.attach.registrar.router_monitor import RouterMonitor
-from weave_cli.attach.registrar.work_queue import WorkQueue
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.events import Event, NetworkEvent
 from weave_cli.plugin.compose_services import list_services
+from weave_cli.registrar.router_monitor import RouterMonitor
+from weave_cli.registrar.work_queue import WorkQueue
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.compose_services import ComposeService, put_compose_services
 

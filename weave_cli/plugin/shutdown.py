@@ -22,8 +22,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from weave_cli.base.constants import HOST_LINK_PREFIX, HOST_PROC_MOUNT, guest_link, host_link
 from weave_cli.base.errors import DockerError, StoreError
-from weave_cli.base.names import HOST_LINK_PREFIX, HOST_PROC_MOUNT, guest_link, host_link
 from weave_cli.base.processes import list_processes, read_age, read_name
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.tasks import in_thread

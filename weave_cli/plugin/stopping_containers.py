@@ -8,14 +8,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from weave_cli.attach.registrar.stop_signals import StopSignals
 from weave_cli.base.clock import read_steady
-from weave_cli.base.names import COMPONENT_LABEL
+from weave_cli.base.constants import COMPONENT_LABEL
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.events import Event
 from weave_cli.engine.inspections import SHORT_WAIT_S
 from weave_cli.engine.listed import read_listed
 from weave_cli.engine.lookup import inspect_rows, list_container_rows
+from weave_cli.registrar.stop_signals import StopSignals
 
 #: Docker reports the next signal of one command within this time. The docker CLI stops 50 containers at a
 #: time, so it also sends signals after a container has exited.

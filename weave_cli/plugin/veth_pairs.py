@@ -18,9 +18,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Final
 
-from weave_cli.attach.registrar.router_monitor import StartupGrace
-from weave_cli.base.errors import HostError, StoreError
-from weave_cli.base.names import (
+from weave_cli.base.constants import (
     BRIDGE,
     GUEST_LINK_PREFIX,
     HOST_LINK_PREFIX,
@@ -29,6 +27,7 @@ from weave_cli.base.names import (
     host_link,
     is_our_veth,
 )
+from weave_cli.base.errors import HostError, StoreError
 from weave_cli.host.devices.arp import announce_endpoint
 from weave_cli.host.devices.bindings import record_bindings
 from weave_cli.host.devices.bridge import BridgeNotFoundError
@@ -45,6 +44,7 @@ from weave_cli.net.addresses import format_address, is_address6
 from weave_cli.net.ipv6 import check_ipv6_mtu
 from weave_cli.net.networks import AUTOMATIC, derive_isolated_network
 from weave_cli.plugin.journal import Journal
+from weave_cli.registrar.router_monitor import StartupGrace
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.sync import RouterUnreachableError
 

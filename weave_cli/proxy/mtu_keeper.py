@@ -114,8 +114,8 @@ class _MtuKeeper:
 
     def _raise(self) -> None:
         # Imported late, like the rest of the proxy that needs the Docker SDK.
-        from weave_cli.attach.smaller_mtus import find_smaller_mtus
         from weave_cli.engine.connection.client import open_docker
+        from weave_cli.local.smaller_mtus import find_smaller_mtus
 
         for port, _, wanted in find_smaller_mtus(open_docker(self._settings)):
             with self._logging_errors(port.name):

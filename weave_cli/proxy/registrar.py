@@ -7,14 +7,14 @@ from collections.abc import Collection, Mapping, Set
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.attach.registrar.dns_names import DnsName, make_names
-from weave_cli.attach.registrar.registrar import Registrar
-from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.daemon.tasks import in_thread, wait_for_event
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.container_values import RunningContainer
 from weave_cli.engine.events import Event
 from weave_cli.host.devices.guest import read_guest
+from weave_cli.registrar.dns_names import DnsName, make_names
+from weave_cli.registrar.registrar import Registrar
+from weave_cli.registrar.router_monitor import RouterMonitor
 from weave_cli.router_api.aio import AsyncRouterClient
 
 #: How long a restarted container waits for its old names to be removed.

@@ -17,8 +17,8 @@ from typing import Any
 
 from weave_cli.base.clock import read_steady, steady_to_unix
 from weave_cli.base.errors import StoreError, UsageError
-from weave_cli.base.names import PeerName, format_peer_name
 from weave_cli.base.password_file import read_password_file, split_passwords
+from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.base.secret_files import DATABASE_FILE
 from weave_cli.daemon.router_options import RouterOptions
 from weave_cli.host.system.discovery_directory import find_settings_directory

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from weave_cli.base.clock import ToUnix
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.daemon.router_options import RouterOptions
 from weave_cli.net.network_limit import NetworkLimit
 from weave_cli.router.mesh.gossip import Gossiper

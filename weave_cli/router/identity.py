@@ -14,7 +14,7 @@ from pathlib import Path
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import UsageError
 from weave_cli.base.host_files import HOST_FILES
-from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name
+from weave_cli.base.peer_names import UNKNOWN_PEER, PeerName, format_peer_name
 from weave_cli.daemon.router_options import RouterOptions
 from weave_cli.host.system.identity import choose_peer_name
 from weave_cli.net.addresses import parse_cidr

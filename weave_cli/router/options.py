@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any, NoReturn
 
+from weave_cli.base.constants import DEFAULT_RANGE
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import DEFAULT_RANGE
 from weave_cli.daemon.options import parse_arguments
 from weave_cli.daemon.router_options import RouterOptions, parse_endpoint
 from weave_cli.net.addresses import parse_subnet

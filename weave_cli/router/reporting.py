@@ -18,8 +18,10 @@ from weave_cli.base.connection_failures import (
     PASSWORD_MISMATCHES,
     FailureCode,
 )
+from weave_cli.base.constants import TAP_DEVICE, VXLAN_DEVICE
 from weave_cli.base.escaping import escape_line
-from weave_cli.base.names import TAP_DEVICE, VXLAN_DEVICE, PeerName, format_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name
+from weave_cli.diagnosis.connections import format_failure
 from weave_cli.router.context import RouterContext
 from weave_cli.router.datapath.overlay_connections import OverlayConnections
 from weave_cli.router.datapath.subsystem import DataPathSubsystem
@@ -27,7 +29,6 @@ from weave_cli.router.mesh.dialling.schedule import TargetStatus
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.peers.subsystem import PeersSubsystem
 from weave_cli.router.wire.intro import MAX_PROTOCOL_VERSION
-from weave_cli.router_api.report.connections import format_failure
 from weave_cli.router_api.report.mesh import ROUND_TRIP, LocalConnection, PeerLabel, Router
 from weave_cli.router_api.report.reports import NO_VERSION_CHECK, Report
 

@@ -8,9 +8,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final, TypedDict
 
+from weave_cli.base.constants import PROJECT_LABEL
 from weave_cli.base.errors import UsageError
 from weave_cli.base.json_values import Json, JsonError
-from weave_cli.base.names import PROJECT_LABEL
 
 DEFAULT_PREFIXES: Final = ("traefik.", "caddy", "prometheus")
 SERVICE_LABEL: Final = "com.docker.compose.service"

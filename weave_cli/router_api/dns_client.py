@@ -12,7 +12,7 @@ import dns.name
 import dns.query
 from dns.rdatatype import AAAA, A
 
-from weave_cli.base.names import MAX_DNS_NAME_LENGTH
+from weave_cli.base.constants import MAX_DNS_NAME_LENGTH
 
 _PORT: Final = 53
 

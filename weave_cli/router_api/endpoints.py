@@ -11,7 +11,8 @@ from dataclasses import dataclass
 from typing import Any, Final, Generic, TypeVar
 from urllib.parse import quote, urlencode
 
-from weave_cli.base.names import ANONYMOUS_OWNER, PeerName
+from weave_cli.base.constants import ANONYMOUS_OWNER
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Cidr, format_address
 from weave_cli.router_api import responses
 from weave_cli.router_api.responses import AllocatorStatus, NameRecord, RejoinResult, Response, RouterInstance

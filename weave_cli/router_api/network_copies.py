@@ -44,7 +44,7 @@ class CopyState(StrEnum):
     OFFLINE = "offline"
 
 
-class Member(NamedTuple):
+class ConnectedContainer(NamedTuple):
     """A running container on the network."""
 
     name: str
@@ -58,7 +58,7 @@ class Copy(NamedTuple):
     """The version of the definition that it was compared with."""
     details: tuple[str, ...] = ()
     """The settings that differ, as KEY=VALUE, Docker's error, or the reason for waiting."""
-    running: tuple[Member, ...] = ()
+    running: tuple[ConnectedContainer, ...] = ()
     has_stopped: bool = False
     """Whether stopped containers need the network."""
 
@@ -103,10 +103,10 @@ def decode_text(text: object) -> str:
         raise UsageError(f"not a string: {text!r:.80}") from None
 
 
-def _decode_member(row: Json) -> Member:
+def _decode_member(row: Json) -> ConnectedContainer:
     try:
         name = row["name"].text(pattern=_CONTAINER_NAME)
         is_hub = row["hub"].boolean()
-        return Member(name, decode_text(row["address"].raw), is_hub)
+        return ConnectedContainer(name, decode_text(row["address"].raw), is_hub)
     except JsonError:
         raise UsageError(f"malformed container: {row!r:.80}") from None

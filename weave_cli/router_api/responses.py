@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import RouterError, UsageError
-from weave_cli.base.names import PeerName, parse_peer_name
+from weave_cli.base.peer_names import PeerName, parse_peer_name
 from weave_cli.net.addresses import Cidr, parse_any_address, parse_any_cidr
 from weave_cli.router_api.error_reasons import RequestRefusedError, parse_error_header
 

@@ -15,12 +15,12 @@ from tests.fakes.docker_engine import FakeDocker, FakeEngine
 from tests.kernel.harness.namespaces import call_in
 from tests.kernel.harness.programs import eventually
 from tests.kernel.harness.routers import Router
+from weave_cli.diagnosis.address_use import RECOVERED_OWNER
 from weave_cli.host.devices.bridge_addresses import list_addresses_or_warn
 from weave_cli.host.devices.veth import create_endpoint_veth
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.plugin.ipam.local_endpoints import LocalEndpoints
 from weave_cli.plugin.journal import Journal
-from weave_cli.router_api.report.address_use import RECOVERED_OWNER
 
 Make = Callable[..., Router]
 

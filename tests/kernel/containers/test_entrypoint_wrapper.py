@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from tests.kernel.harness.namespaces import Underlay
-from weave_cli.base.names import WAIT_TIMEOUT_S
+from weave_cli.base.constants import WAIT_TIMEOUT_S
 from weave_cli.host.devices.guest import is_entrypoint_released, release_entrypoint
 from weave_cli.proxy.wrapper import WRAPPERS
 

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from weave_cli.attach.addresses.states import State
+from weave_cli.addresses.states import State
 from weave_cli.base.errors import StoreError
 from weave_cli.net.addresses import Cidr
 from weave_cli.plugin.journal import Journal

@@ -11,7 +11,6 @@ import pytest
 
 from tests.fakes.until import until
 from tests.kernel.harness.namespaces import Host, Underlay, call_in
-from weave_cli.attach.registrar.router_monitor import StartupGrace
 from weave_cli.base.errors import HostError
 from weave_cli.host.devices.role_filters import attach_role_filters
 from weave_cli.host.netlink.links import dump_interfaces
@@ -21,6 +20,7 @@ from weave_cli.net.network_config import NetworkConfig
 from weave_cli.net.networks import derive_isolated_network
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.veth_pairs import VethPairs
+from weave_cli.registrar.router_monitor import StartupGrace
 from weave_cli.router_api.sync import RouterUnreachableError
 
 pytestmark = pytest.mark.kernel

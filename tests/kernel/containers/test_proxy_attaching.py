@@ -15,10 +15,9 @@ from typing import Any
 import pytest
 
 from tests.fakes.docker_api import FakeDockerApi, running_docker
-from tests.fakes.router_api import FakeRouterApi, running_router
+from tests.fakes.fake_router import FakeRouterApi, running_router
 from tests.fakes.until import until
 from tests.kernel.harness.namespaces import Underlay
-from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.daemon.proxy_options import RewritingOptions
 from weave_cli.daemon.tasks import cancel
 from weave_cli.engine.async_client import AsyncDockerClient
@@ -31,6 +30,7 @@ from weave_cli.proxy.rewriting.attacher import Attacher, AttachError
 from weave_cli.proxy.rewriting.exchanges import Exec
 from weave_cli.proxy.rewriting.proxied import read_proxied
 from weave_cli.proxy.rewriting.queries import Queries
+from weave_cli.registrar.router_monitor import RouterMonitor
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.responses import AllocatorState
 

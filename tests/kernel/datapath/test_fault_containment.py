@@ -82,7 +82,7 @@ def test_the_sleeve_process_restarts_although_a_network_has_lost_its_tap(router:
     one.host.run(f"ip link del {RED.tap}")
     kill_sleeve_process(one)
     assert reaches(near, far, "10.32.2.1", tries=100)
-    assert one.log().count("the sleeve process ended") == 1
+    assert one.log().count("the forwarder ended") == 1
 
 
 def test_a_network_is_completed_although_its_client_has_disconnected(router: Routers) -> None:

@@ -14,7 +14,7 @@ from tests.kernel.harness.passwords import PASSWORD, connections, logs_of, passw
 from tests.kernel.harness.programs import eventually
 from tests.kernel.harness.routers import Router
 from tests.lab.helpers.isolation_probes import Namespace, probe_vxlan_as_user, send_as_user
-from weave_cli.base.names import PeerName, pack_peer_name
+from weave_cli.base.peer_names import PeerName, pack_peer_name
 from weave_cli.host.firewall.facts import FirewallFacts
 from weave_cli.host.firewall.iptables import LEGACY, NFT, for_ipv6
 from weave_cli.host.firewall.own_rules import apply_rules, ensure_rules_without_router

@@ -18,7 +18,7 @@ from tests.kernel.harness.passwords import PASSWORD, connections, logs_of, passw
 from tests.kernel.harness.programs import eventually
 from tests.kernel.harness.routers import Router
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.host.network import remove_network
 from weave_cli.net.network_limit import NetworkLimit

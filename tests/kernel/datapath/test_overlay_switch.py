@@ -252,7 +252,7 @@ def test_a_router_that_is_killed_leaves_no_sleeve_process(underlay: Underlay, la
     here = launch(one)
     child = here.sleeve_pid()
     here.kill()
-    eventually(lambda: not os.path.exists(f"/proc/{child}"), lambda: "the sleeve process still runs")
+    eventually(lambda: not os.path.exists(f"/proc/{child}"), lambda: "the forwarder still runs")
     assert "weave-tap" not in one.run("ip -br link")
     launch(one)
 

@@ -11,7 +11,7 @@ from tests.fakes.sleeve_frames import PeerFrame, encode_frames
 from tests.kernel.harness.namespaces import Underlay, call_in, udp_socket
 from tests.kernel.harness.programs import eventually
 from tests.kernel.harness.sleeve_hosts import PORT, SleeveMesh, line
-from weave_cli.base.names import pack_peer_name
+from weave_cli.base.peer_names import pack_peer_name
 
 pytestmark = pytest.mark.kernel
 

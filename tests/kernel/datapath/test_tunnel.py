@@ -19,7 +19,7 @@ from tests.kernel.harness.namespaces import Host, Underlay, packet_socket, udp_s
 from tests.kernel.harness.passwords import PASSWORD, connections, logs_of, password_option
 from tests.kernel.harness.programs import eventually
 from tests.kernel.harness.routers import Router
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.networks import AUTOMATIC, derive_isolated_network
 from weave_cli.net.overlays import FLOOD_MAC
 from weave_cli.router.datapath.vxlan.wireguard import tunnel_address

@@ -13,7 +13,7 @@ from tests.kernel.harness.programs import eventually
 from tests.kernel.harness.routers import Router
 from tests.lab.helpers.isolation_probes import Namespace
 from tests.lab.networks.routed_traffic import Path, send_udp, transfer
-from weave_cli.base.names import IPV6_OPTION
+from weave_cli.base.constants import IPV6_OPTION
 from weave_cli.host.firewall import own_rules
 from weave_cli.host.firewall.facts import Exposure, FirewallFacts
 from weave_cli.host.firewall.iptables import find_backend, for_ipv6, list_rules, restore

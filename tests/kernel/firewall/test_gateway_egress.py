@@ -11,8 +11,8 @@ from tests.kernel.firewall.test_doctor_firewall_fixes import shell
 from tests.kernel.harness.firewall_setup import BACKENDS
 from tests.kernel.harness.namespaces import Host, Underlay, call_in
 from tests.lab.helpers.firewalls import find_nft
-from weave_cli.deploy.gateway_egress import list_egress_faults
 from weave_cli.host.firewall.iptables import NFT, for_ipv6
+from weave_cli.local.gateway_egress import list_egress_faults
 
 pytestmark = pytest.mark.kernel
 

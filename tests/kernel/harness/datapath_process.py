@@ -16,7 +16,7 @@ from typing import Any
 
 from weave_cli.base.errors import HostError
 from weave_cli.base.logs import start_logging
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.datapath import host_upkeep
 from weave_cli.router.datapath.datapath import DataPath
 from weave_cli.router.datapath.settings import DataPathSettings

@@ -16,7 +16,7 @@ from typing import Any
 
 from tests.kernel.harness.datapath_process import LINGER_S
 from tests.kernel.harness.namespaces import Host, Underlay
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.datapath.host_upkeep import UPKEEP_INTERVAL_S
 from weave_cli.router.mesh.routes import find_routes
 
@@ -68,7 +68,7 @@ class DataPathProcess:
         return self.wait_for("attributes")
 
     def sleeve_pid(self) -> int | None:
-        """The PID of the sleeve process; None while there is none."""
+        """The PID of the forwarder; None while there is none."""
         self.send("sleeve")
         pid = self.wait_for("sleeve")["pid"]
         return None if pid is None else int(pid)

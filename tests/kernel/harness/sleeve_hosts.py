@@ -1,4 +1,4 @@
-"""Real sleeve processes in namespaces, and a driver that acts as the router of each.
+"""Real forwarders in namespaces, and a driver that acts as the router of each.
 
 The driver runs in one thread. It carries control messages between the SleeveConnections as TCP would,
 exchanges messages with the processes, and computes routes over the established links.
@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 
 from tests.kernel.harness.namespaces import Host, Underlay, call_in
-from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.host.devices.tap import open_tap
 from weave_cli.router.datapath.forwarder.message_codec import decode_message, encode_message
 from weave_cli.router.datapath.forwarder.messages import (
@@ -70,7 +70,7 @@ class _End:
 
 @dataclass(slots=True)
 class SleeveHost:
-    """A host with bridge, TAP device and sleeve process."""
+    """A host with bridge, TAP device and forwarder."""
 
     host: Host
     name: PeerName

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from pyroute2 import IPRoute
 
-from weave_cli.base.names import TUNNEL_DEVICE
+from weave_cli.base.constants import TUNNEL_DEVICE
 from weave_cli.host.devices import wireguard
 from weave_cli.host.netlink.links import get_link
 from weave_cli.net.overlays import TunnelPeer

@@ -22,7 +22,7 @@ from tests.kernel.harness.programs import eventually
 from tests.kernel.harness.routers import Router
 from tests.sealed_overlay import sealed_overlay
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import PeerName, pack_peer_name
+from weave_cli.base.peer_names import PeerName, pack_peer_name
 from weave_cli.host.firewall.facts import FirewallFacts
 from weave_cli.host.firewall.own_rules import ensure_rules_without_router
 from weave_cli.host.firewall.vxlan_guard import has_guard

@@ -15,7 +15,7 @@ from tests.kernel.harness.routers import Router
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.doctor.checks.daemons import check_daemons
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.router_api.report.host_states import HostState, list_hosts
+from weave_cli.diagnosis.host_states import HostCondition, list_hosts
 from weave_cli.router_api.report.reports import Report
 
 pytestmark = pytest.mark.kernel
@@ -84,7 +84,7 @@ def test_wrong_clock_is_reported_on_every_host(router: Callable[..., Router]) ->
     host2.host.heal_from(wrong.host)
     start_with_dns(wrong, host1.host.address)
     for host in routers:
-        assert HostState.REFUSED not in [host.state for host in list_hosts(wait_for_reasons(host, {}))]
+        assert HostCondition.REFUSED not in [host.state for host in list_hosts(wait_for_reasons(host, {}))]
 
 
 def test_lost_host_is_removed_by_the_nickname_that_status_shows(router: Callable[..., Router]) -> None:

@@ -26,9 +26,9 @@ from tests.lab.addresses.consistency import (
 )
 from tests.lab.harness.hosts import LabHost
 from tests.placements import Placement
+from weave_cli.base.constants import BRIDGE, GUEST_LINK, SHARED_LABEL
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import resolve_plugin_socket
-from weave_cli.base.names import BRIDGE, GUEST_LINK, SHARED_LABEL
 from weave_cli.base.unix_connection import has_listener
 from weave_cli.host.netlink.interfaces import read_mtu
 from weave_cli.host.netlink.links import dump_interfaces

@@ -19,7 +19,7 @@ from tests.lab.helpers.operations import (
     start,
     wait_for_connections,
 )
-from weave_cli.router_api.report.host_states import Host, HostState, list_hosts
+from weave_cli.diagnosis.host_states import Host, HostCondition, list_hosts
 
 ThreeHosts = tuple[LabHost, LabHost, LabHost]
 
@@ -40,7 +40,7 @@ def leases(host: LabHost) -> list[int]:
 
 
 def _is_up(host: Host) -> bool:
-    return host.state in (HostState.OK, HostState.SLOW)  # slow: encrypted without WireGuard
+    return host.state in (HostCondition.OK, HostCondition.SLOW)  # slow: encrypted without WireGuard
 
 
 def assert_clean(host: LabHost, count: int) -> None:

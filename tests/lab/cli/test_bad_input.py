@@ -155,7 +155,7 @@ def _check_logged_reasons(host: LabHost) -> None:
         "too many connections without introduction",
     ):
         assert reason in log
-    assert "sleeve process ended" not in log
+    assert "forwarder ended" not in log
     assert "Traceback" not in log, log[log.index("Traceback") - 300 :][:3000]
 
 

@@ -7,7 +7,7 @@ import pytest
 from tests.lab.helpers.checks import until
 from tests.lab.helpers.operations import report, write_password
 from weave_cli.cli.doctor.checks.connections import check_absent_hosts, check_connections
-from weave_cli.router_api.report.host_states import list_hosts
+from weave_cli.diagnosis.host_states import list_hosts
 
 
 def _is_cut_off(state):

@@ -8,7 +8,7 @@ from tests.lab.harness.hosts import Lab, LabHost
 from tests.lab.helpers.checks import assert_refused, until, wait_for_ping
 from tests.lab.helpers.ipv6 import check_packet_sizes, read_mtu, wait_for_overlays
 from tests.lab.helpers.operations import connections, report, start, write_password
-from weave_cli.router_api.report.host_states import list_hosts
+from weave_cli.diagnosis.host_states import list_hosts
 
 TwoHosts = tuple[LabHost, LabHost]
 ThreeHosts = tuple[LabHost, LabHost, LabHost]

@@ -15,10 +15,10 @@ from tests.lab.helpers.checks import until, wait_for_ping
 from tests.lab.helpers.firewalls import install_firewalls, start_firewalld
 from tests.lab.helpers.operations import start
 from tests.lab.networks.shared import problems
+from weave_cli.base.constants import BRIDGE_VETH_PREFIX, TUNNEL_DEVICE
 from weave_cli.base.docker_service import RESTART_COST, STOP_EFFECT
-from weave_cli.base.names import BRIDGE_VETH_PREFIX, TUNNEL_DEVICE
+from weave_cli.diagnosis.advice import advise_on_refused_change
 from weave_cli.router_api.report.address_conflicts import advise_on_overlap
-from weave_cli.router_api.report.advice import advise_on_refused_change
 
 _ADDRESS = "docker inspect -f '{{.NetworkSettings.Networks.weave.IPAddress}}' scratch"
 _PRINT_DEVICE_HINTS = """
@@ -34,7 +34,7 @@ _PRINT_REPLACEMENT = """
 from weave_cli.attach.address_fixes import advise_on_replacement
 from weave_cli.attach.address_use import list_used
 from weave_cli.base.settings import read_settings
-from weave_cli.deploy.status import read_report
+from weave_cli.local.status import read_report
 from weave_cli.engine.connection.client import open_docker
 settings = read_settings()
 client = open_docker(settings)

@@ -20,9 +20,9 @@ from tests.lab.harness.hosts import LabHost
 from tests.lab.helpers.checks import assert_refused, until
 from tests.lab.helpers.firewalls import find_nft, run_nft
 from tests.lab.networks.shared import problems
-from weave_cli.base.names import SWARM_DRIVER, TEST_LABEL
+from weave_cli.base.constants import SWARM_DRIVER, TEST_LABEL
 from weave_cli.base.settings import is_older
-from weave_cli.router_api.report.decisions import advise_on_starting_over
+from weave_cli.diagnosis.decisions import advise_on_starting_over
 
 _SSH = "#!/bin/sh\nexec docker -H unix:///run/docker.sock system dial-stdio\n"
 _NFTABLES = """'

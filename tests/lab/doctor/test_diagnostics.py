@@ -8,7 +8,7 @@ import pytest
 from tests.advice import decided
 from tests.lab.doctor.diagnosis import LIMIT_S, diagnose
 from tests.lab.helpers.checks import until
-from weave_cli.base.names import TEST_LABEL
+from weave_cli.base.constants import TEST_LABEL
 
 _WARNED, _FAILED = 10, 11
 _LIST_TEST_CONTAINERS = f"docker ps -aq --filter label={TEST_LABEL}"

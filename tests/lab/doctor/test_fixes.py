@@ -14,7 +14,7 @@ from tests.lab.harness.systemd import boot_with_systemd
 from tests.lab.helpers.checks import until
 from tests.lab.helpers.copies import copy_host
 from tests.lab.helpers.operations import address, report, start, wait_for_connections, write_password
-from weave_cli.base.names import CONTENT_LABEL, image_name
+from weave_cli.base.constants import CONTENT_LABEL, image_name
 
 #: One option of each daemon.
 _OPTIONS = "--no-discovery --mesh-network-name=corp --no-rewrite-hosts"

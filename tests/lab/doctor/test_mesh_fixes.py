@@ -14,8 +14,8 @@ from tests.lab.harness.hosts import LabHost
 from tests.lab.helpers.checks import until, wait_for_ping
 from tests.lab.helpers.copies import copy_disk
 from tests.lab.helpers.operations import address, names, report, start, wait_for_connections
+from weave_cli.diagnosis.host_states import list_hosts
 from weave_cli.net.roles import HUB_OPTION
-from weave_cli.router_api.report.host_states import list_hosts
 
 pytestmark = pytest.mark.night
 

@@ -11,7 +11,7 @@ from tests.lab.harness.hosts import Lab, LabHost
 from tests.lab.harness.shell import Result
 from tests.lab.helpers.checks import assert_refused, until, wait_for_ping
 from tests.lab.helpers.operations import report, start
-from weave_cli.router_api.report.host_states import list_hosts
+from weave_cli.diagnosis.host_states import list_hosts
 
 
 @pytest.mark.timeout(900)

@@ -12,9 +12,9 @@ from typing import Final
 import pytest
 from pytest_mock import MockerFixture
 
-from tests.fakes.api_router import ApiRouter
 from tests.fakes.container_reports import make_container
 from tests.fakes.mesh_reports import mesh_report, name_of
+from tests.fakes.real_router import ApiRouter
 from tests.kernel.harness.namespaces import Underlay, call_in
 from tests.lab.harness.hosts import Lab, LabHost
 from tests.lab.helpers.browser import Page, open_page

@@ -9,7 +9,7 @@ from docker import APIClient
 from docker.errors import APIError, DockerException
 
 from tests.lab.harness import used_host
-from weave_cli.base.names import MESH_NETWORK, SHARED_LABEL
+from weave_cli.base.constants import MESH_NETWORK, SHARED_LABEL
 
 if TYPE_CHECKING:
     from tests.lab.harness.hosts import LabHost

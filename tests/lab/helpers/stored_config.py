@@ -2,7 +2,7 @@
 
 import json
 
-from weave_cli.base.names import CONFIG_DIRECTORY, DISCOVERY_DIRECTORY, LABEL, VIRTUAL_DEVICES
+from weave_cli.base.constants import CONFIG_DIRECTORY, DISCOVERY_DIRECTORY, LABEL, VIRTUAL_DEVICES
 from weave_cli.base.secret_files import CONTAINER_KEY
 
 CONFIG = CONFIG_DIRECTORY

@@ -5,7 +5,7 @@ test_services.py checks the same for the service.
 
 from tests.lab.helpers.queries import ask_router
 from tests.lab.launch.containers import run
-from weave_cli.base.names import VIRTUAL_DEVICES, VIRTUAL_DEVICES_MOUNT
+from weave_cli.base.constants import VIRTUAL_DEVICES, VIRTUAL_DEVICES_MOUNT
 
 #: A runtime that refuses the mount when the container starts, as a security module would.
 _STRICT_RUNTIME = f"""#!/bin/sh

@@ -8,7 +8,7 @@ from tests.lab.doctor.diagnosis import diagnose, find_fix
 from tests.lab.harness import debian
 from tests.lab.helpers.checks import until
 from tests.lab.helpers.remote_docker import listening
-from weave_cli.base.names import image_name
+from weave_cli.base.constants import image_name
 
 pytestmark = pytest.mark.night
 

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.lab.launch.containers import run
-from weave_cli.base.names import image_name
+from weave_cli.base.constants import image_name
 
 _IMAGE = image_name()
 _IMPORTS = "aiohttp, asyncio, ctypes, docker, nacl.bindings, pyroute2, requests, sqlite3, ssl, yarl"

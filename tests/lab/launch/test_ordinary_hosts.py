@@ -14,7 +14,7 @@ from tests.lab.harness.hosts import LabHost
 from tests.lab.helpers.checks import until
 from tests.lab.helpers.daemons import AVAHI, install_daemons, start_avahi
 from tests.lab.helpers.operations import wait_for_connections
-from weave_cli.base.names import image_name
+from weave_cli.base.constants import image_name
 
 pytestmark = pytest.mark.night
 

@@ -10,7 +10,7 @@ from tests.lab.helpers.operations import address, report, start
 from tests.lab.launch.backups import check_restoration
 from tests.lab.launch.containers import LIMIT_S, ON_SHOP, RUN, SLEEP, list_running, run
 from tests.lab.launch.interrupted_changes import check_recovers, wait_for_daemon
-from weave_cli.base.names import VIRTUAL_DEVICES
+from weave_cli.base.constants import VIRTUAL_DEVICES
 
 _UNITS = "/etc/systemd/system/weave-router.service /etc/systemd/system/weave-plugin.s*"
 _LIST_FILES = f"ls {_UNITS} /var/lib/weave-service"

@@ -25,7 +25,7 @@ from tests.lab.networks.hubs import (
     list_delivered,
     start_member,
 )
-from weave_cli.base.names import host_link
+from weave_cli.base.constants import host_link
 
 TwoHosts = tuple[LabHost, LabHost]
 

@@ -15,7 +15,7 @@ from tests.fakes.docker_commands import DockerCommands, RefusedError, send_reque
 from tests.fakes.docker_daemon import DockerDaemon
 from tests.fakes.docker_server import DockerServer
 from tests.lab.harness.matrix import on_engines
-from weave_cli.base.names import guest_link, host_link
+from weave_cli.base.constants import guest_link, host_link
 from weave_cli.engine import events
 from weave_cli.engine.container_values import read_endpoints, read_running
 from weave_cli.engine.docker_network import decode_network

@@ -19,7 +19,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.base.names import MESH_PORT, PeerName, pack_peer_name, parse_peer_name
+from weave_cli.base.constants import MESH_PORT
+from weave_cli.base.peer_names import PeerName, pack_peer_name, parse_peer_name
 from weave_cli.router.datapath.overlay.device_macs import overlay_mac
 from weave_cli.router.datapath.overlay.vni_header import VXLAN_HEADER
 from weave_cli.router.datapath.vxlan.heartbeat import ETHERTYPE, Heartbeat, HeartbeatKind, encode_heartbeat

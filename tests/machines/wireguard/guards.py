@@ -10,7 +10,7 @@ from pathlib import Path
 from tests.kernel.harness.forged_frames import is_delivered, socket_of
 from tests.kernel.harness.namespaces import udp_socket
 from tests.machines.wireguard.hosts import EchoSession, Host, report, run, three_hosts, wait
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.datapath.vxlan.wireguard import tunnel_address
 
 

@@ -2,8 +2,8 @@
 
 from contextlib import contextmanager
 
-from weave_cli.attach.addresses.attempt import AttachAttempt, Free, ListOwned, Obtain
-from weave_cli.attach.addresses.messages import Claim
+from weave_cli.addresses.attempt import AttachAttempt, Free, ListOwned, Obtain
+from weave_cli.addresses.messages import Claim
 from weave_cli.base.errors import HostError, WeaveError
 from weave_cli.net.addresses import Fixed, FromSubnet
 from weave_cli.router_api.sync import RouterUnreachableError

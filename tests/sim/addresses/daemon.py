@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from weave_cli.attach.addresses.controller import AddressController, Timing
-from weave_cli.attach.addresses.messages import (
+from weave_cli.addresses.controller import AddressController, Timing
+from weave_cli.addresses.messages import (
     Allocate,
     CheckExhausted,
     Claim,
@@ -14,8 +14,8 @@ from weave_cli.attach.addresses.messages import (
     Release,
     Reply,
 )
-from weave_cli.attach.addresses.states import State
-from weave_cli.attach.addresses.table import AddressTable
+from weave_cli.addresses.states import State
+from weave_cli.addresses.table import AddressTable
 from weave_cli.base.errors import WeaveError
 from weave_cli.router_api.sync import RouterUnreachableError
 

@@ -9,10 +9,10 @@ import math
 from dataclasses import dataclass
 
 from tests.sim.addresses.attacher import Attacher, Locks
-from weave_cli.attach.addresses import messages
-from weave_cli.attach.addresses.messages import Assignment, Containers, GrantRequest, Usage
-from weave_cli.attach.addresses.predecessors import Inheritance
-from weave_cli.attach.addresses.table import Key
+from weave_cli.addresses import messages
+from weave_cli.addresses.messages import Assignment, Containers, GrantRequest, Usage
+from weave_cli.addresses.predecessors import Inheritance
+from weave_cli.addresses.table import Key
 from weave_cli.base.errors import DockerError
 from weave_cli.net.addresses import Cidr
 from weave_cli.net.roles import Role

@@ -13,8 +13,8 @@ from tests.sim.addresses.clock import Clock
 from tests.sim.addresses.daemon import Daemon, MemoryJournal
 from tests.sim.addresses.docker import Docker
 from tests.sim.addresses.router import Router
+from weave_cli.diagnosis.address_use import RECOVERED_OWNER
 from weave_cli.net.addresses import format_address, parse_address, parse_cidr
-from weave_cli.router_api.report.address_use import RECOVERED_OWNER
 
 #: Enough for the longest delay, two full observations and a grace period.
 _SETTLE_S = 200

@@ -1,8 +1,8 @@
 """A model of the router's address API (router/ipam/), and of what other hosts do to it."""
 
+from weave_cli.diagnosis.address_use import RECOVERED_OWNER
 from weave_cli.net.addresses import Cidr, format_address
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
-from weave_cli.router_api.report.address_use import RECOVERED_OWNER
 
 
 class Router:

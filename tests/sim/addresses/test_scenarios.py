@@ -3,8 +3,8 @@
 import pytest
 
 from tests.sim.addresses.host import Host
-from weave_cli.attach.addresses.states import State
-from weave_cli.attach.addresses.table import Key
+from weave_cli.addresses.states import State
+from weave_cli.addresses.table import Key
 from weave_cli.net.addresses import parse_address
 
 FIRST, SECOND = "10.0.0.1", "10.0.0.2"

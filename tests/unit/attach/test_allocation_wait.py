@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from tests.fakes.api_router import ApiRouter, running
+from tests.fakes.real_router import ApiRouter, running
 from tests.fakes.reporter import FakeReporter
 from tests.fakes.router_http import serving
 from tests.fakes.until import until

@@ -15,8 +15,8 @@ from tests.fakes.router_http import CannedRouterApi, serving
 from weave_cli.attach import address_claims, address_use, route_overlap, router_restore
 from weave_cli.attach import container as container_module
 from weave_cli.attach.container import AttachOptions, OnFailure
+from weave_cli.base.constants import EXPOSE_OWNER
 from weave_cli.base.errors import DockerError, HostError, RouterError, UsageError
-from weave_cli.base.names import EXPOSE_OWNER
 from weave_cli.base.settings import read_settings
 from weave_cli.engine.container_values import NotRunningError
 from weave_cli.net.addresses import Cidr, parse_cidr, split_address_specs

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from tests.vectors.load import load
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import format_peer_name, pack_peer_name, parse_peer_name, unpack_peer_name
+from weave_cli.base.peer_names import format_peer_name, pack_peer_name, parse_peer_name, unpack_peer_name
 
 #: Inputs that Weave Net accepts and we deliberately reject.
 STRICTER = {" 00:00:00:00:00:01": "Go's scanner happens to skip leading whitespace"}

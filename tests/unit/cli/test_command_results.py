@@ -11,7 +11,7 @@ from tests.fakes.router_http import CannedRouterApi
 from weave_cli.base.errors import RouterError
 from weave_cli.cli import root
 from weave_cli.cli.commands.ps_actions import AttachedInterface
-from weave_cli.deploy import router_call
+from weave_cli.local import router_call
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 from weave_cli.router_api.sync import RouterClient
@@ -117,7 +117,7 @@ def test_report_hints_at_the_spelling_of_template_fields(api: CannedRouterApi, c
 def test_status_shows_router_then_plugin(
     api: CannedRouterApi, monkeypatch: pytest.MonkeyPatch, capsys: Output, has_plugin: bool, expected: str
 ) -> None:
-    monkeypatch.setattr("weave_cli.deploy.status.is_plugin_listening", lambda: has_plugin)
+    monkeypatch.setattr("weave_cli.local.status.is_plugin_listening", lambda: has_plugin)
     api.answers["GET /status"] = (200, "        Version: 1\n")
     assert root.run(["status"]) == 0
     assert capsys.readouterr() == (expected, "")
@@ -126,7 +126,7 @@ def test_status_shows_router_then_plugin(
 def test_status_of_a_router_that_is_not_ready_goes_to_stderr(
     api: CannedRouterApi, monkeypatch: pytest.MonkeyPatch, capsys: Output
 ) -> None:
-    monkeypatch.setattr("weave_cli.deploy.status.is_plugin_listening", lambda: False)
+    monkeypatch.setattr("weave_cli.local.status.is_plugin_listening", lambda: False)
     api.answers["GET /status"] = (503, "        Version: 1\n")
     assert root.run(["status"]) == 1
     assert capsys.readouterr() == ("\n\n", "        Version: 1\n")
@@ -134,7 +134,7 @@ def test_status_of_a_router_that_is_not_ready_goes_to_stderr(
 
 def test_status_shows_the_plugin_without_a_router(monkeypatch: pytest.MonkeyPatch, capsys: Output) -> None:
     monkeypatch.setenv("WEAVE_HTTP_ADDR", "127.0.0.1:9")
-    monkeypatch.setattr("weave_cli.deploy.status.is_plugin_listening", lambda: True)
+    monkeypatch.setattr("weave_cli.local.status.is_plugin_listening", lambda: True)
     monkeypatch.setattr(
         router_call, "explain_unreachable", lambda *_: RouterError("weave container is not present.")
     )

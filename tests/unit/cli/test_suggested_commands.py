@@ -14,8 +14,8 @@ from weave_cli.base.password_file import read_password_file
 from weave_cli.cli.doctor.checks.daemons import check_allocator
 from weave_cli.cli.doctor.checks.firewall import check_firewall
 from weave_cli.cli.doctor.firewall_state import FirewallState
-from weave_cli.router_api.report.advice import explain_failure
-from weave_cli.router_api.report.host_states import GONE_AFTER_S, list_hosts
+from weave_cli.diagnosis.advice import explain_failure
+from weave_cli.diagnosis.host_states import GONE_AFTER_S, list_hosts
 
 OWNER = "7a:42:00:00:ff:ff"
 

@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.api_router import US, ApiRouter
 from tests.fakes.proxy_harness import running_proxy
+from tests.fakes.real_router import US, ApiRouter
 from tests.fakes.until import until
 from weave_cli.base.settings import RESTARTED
 from weave_cli.daemon import unix_sockets as socket_keeper

@@ -9,7 +9,7 @@ import pytest
 from tests.fakes.docker_client import pack_files
 from tests.fakes.docker_engine import FakeEngine
 from weave_cli import __version__
-from weave_cli.base.names import COMPONENT_LABEL, LABEL, SWARM_DRIVER
+from weave_cli.base.constants import COMPONENT_LABEL, LABEL, SWARM_DRIVER
 from weave_cli.deploy.managed_plugin import create_managed, disable_managed, pack_plugin, remove_managed
 from weave_cli.engine.lookup import find_managed
 from weave_cli.engine.managed_spec import make_config

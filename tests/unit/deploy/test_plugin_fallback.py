@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.reporter import FakeReporter
-from weave_cli.base.names import ABSENCE_FILE
+from weave_cli.base.constants import ABSENCE_FILE
 from weave_cli.deploy.plugin_fallback import install_failfast_spec, list_failfast_specs, remove_failfast_spec
 
 

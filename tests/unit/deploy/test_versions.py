@@ -5,9 +5,9 @@ import pytest
 from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.reporter import FakeReporter
 from weave_cli.base.settings import read_settings
-from weave_cli.deploy import builds
-from weave_cli.deploy.builds import list_versions
 from weave_cli.engine import lookup
+from weave_cli.local import builds
+from weave_cli.local.builds import list_versions
 
 
 def test_versions_come_from_running_containers_else_from_the_image(

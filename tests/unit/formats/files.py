@@ -25,8 +25,8 @@ from tests.unit.formats.format import (
     router_texts,
     with_mocks,
 )
-from weave_cli.attach.addresses.states import State
-from weave_cli.attach.addresses.table import ContainerAddress
+from weave_cli.addresses.states import State
+from weave_cli.addresses.table import ContainerAddress
 from weave_cli.base.errors import DockerError
 from weave_cli.base.host_files import on_host
 from weave_cli.cli.dns_default import files as dns_default
@@ -267,7 +267,7 @@ FILES = {
         record.read_failure,
     ),
     "weave-dns-default.json": json_file(
-        dns_default.Record(
+        dns_default.SavedChanges(
             file="/etc/docker/daemon.json",
             servers=["172.17.0.1", "192.0.2.53"],
             former='["192.0.2.54"]',

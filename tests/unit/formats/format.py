@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 from unittest.mock import Mock, patch
 
 from weave_cli.base.host_files import on_host
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.base.settings import HOST_ROOT
 from weave_cli.deploy.config.host_config import config_path
 from weave_cli.net.addresses import parse_any_address, parse_cidr

@@ -23,7 +23,7 @@ from weave_cli.router.expose.subsystem import ExposeSubsystem
 from weave_cli.router.networks import status, subsystem
 from weave_cli.router.peers import inquiries, inquiry_messages
 from weave_cli.router_api.exposures import EXPOSED
-from weave_cli.router_api.network_copies import Copy, CopyState, Member
+from weave_cli.router_api.network_copies import ConnectedContainer, Copy, CopyState
 from weave_cli.router_api.report import duplicate_addresses
 
 _ADDRESS = parse_cidr("10.32.0.5/12")
@@ -123,7 +123,7 @@ def _open_status() -> status.NetworkStatus:
         state=CopyState.BLOCKED,
         version=NETWORKS["shop"].version,
         details=("internal=false",),
-        running=(Member(name="db", address="10.32.8.2", is_hub=True),),
+        running=(ConnectedContainer(name="db", address="10.32.8.2", is_hub=True),),
     )
     channel = Mock(networks=NETWORKS, latest=NETWORKS, is_excluded=lambda _: False)
     return status.NetworkStatus(Mock(nickname_of=str), channel, monitor, Mock(), count_free=lambda _: 250)

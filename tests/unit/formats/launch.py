@@ -10,7 +10,7 @@ from unittest.mock import MagicMock, Mock, patch
 from tests.unit.formats.format import NOW, TWO, Format, json_file, with_mocks
 from weave_cli.base.host_files import on_host
 from weave_cli.deploy import container_copies
-from weave_cli.deploy.config import recovery as config_recovery
+from weave_cli.deploy.config import lost_options as config_recovery
 from weave_cli.deploy.config.host_config import HostConfig
 from weave_cli.deploy.helper import resume_container
 from weave_cli.lifecycle.membership import enrolment

@@ -47,7 +47,7 @@ from weave_cli.router.networks import host_reports
 from weave_cli.router.networks import messages as networks
 from weave_cli.router.peers import inquiry_messages as inquiries
 from weave_cli.router_api.discovery import ContainerDetails
-from weave_cli.router_api.network_copies import Copy, CopyState, Member
+from weave_cli.router_api.network_copies import ConnectedContainer, Copy, CopyState
 
 _KEY = HostKey(bytes(range(32)))
 _GUEST = HostKey(bytes(range(32, 64))).public
@@ -282,7 +282,7 @@ MESSAGES = {
                     state=CopyState.BLOCKED,
                     version=3,
                     details=("mtu",),
-                    running=(Member(name="db", address="10.32.8.2", is_hub=True),),
+                    running=(ConnectedContainer(name="db", address="10.32.8.2", is_hub=True),),
                     has_stopped=True,
                 )
             },

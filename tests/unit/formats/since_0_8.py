@@ -21,9 +21,9 @@ from tests.unit.formats.format import (
     router_texts,
     with_mocks,
 )
-from weave_cli.attach.addresses.table import ContainerAddress
+from weave_cli.addresses.table import ContainerAddress
+from weave_cli.base.constants import PROJECT_LABEL
 from weave_cli.base.host_files import on_host
-from weave_cli.base.names import PROJECT_LABEL
 from weave_cli.cli.dns_default import files as dns_default
 from weave_cli.deploy.config.host_config import HostConfig, config_path, read_config, write_config
 from weave_cli.net.addresses import parse_cidr
@@ -144,7 +144,7 @@ SINCE_0_8 = {
         _load_dialled,
     ),
     "weave-dns-default.json with replaced servers": json_file(
-        dns_default.Record(
+        dns_default.SavedChanges(
             file="/etc/docker/daemon.json",
             servers=["172.17.0.1", "192.0.2.53"],
             former='["192.0.2.54"]',

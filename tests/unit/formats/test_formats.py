@@ -15,9 +15,9 @@ from tests.unit.formats.format import NETWORKS, empty_host
 from tests.unit.formats.record import FORMATS
 from tests.vectors.load import load
 from weave_cli.cli.doctor.findings import Verdict
+from weave_cli.diagnosis.host_states import HostCondition
 from weave_cli.net.network_definition import fingerprint
 from weave_cli.router.datapath.overlay.interface import VxlanMode
-from weave_cli.router_api.report.host_states import HostState
 
 RECORDED = {release: load(f"weave-{release}") for release in ("0.6.0", "0.7.0", "0.10.3", "0.12.0")}
 #: The samples of 0.12.0 are only those of its new formats.
@@ -116,7 +116,7 @@ def test_database_keys_that_no_sample_has_stay_the_same(module, constant, text):
     [
         (Verdict, "ok note warning failure"),  # weave doctor -o json
         (VxlanMode, "nothing unicast everything"),  # the report's `Carries`
-        (HostState, "not_responding refused gone slow connecting ok"),  # labels of the metrics
+        (HostCondition, "not_responding refused gone slow connecting ok"),  # labels of the metrics
     ],
 )
 def test_published_names_of_enum_members_stay_the_same(kind, names):

@@ -11,11 +11,10 @@ from tests.fakes import docker_client
 from tests.fakes.docker_engine import FakeEngine, FakeImage
 from tests.fakes.launch_host import make_fake_host
 from tests.fakes.reporter import FakeReporter
+from weave_cli.base.constants import COMPONENT_LABEL, CONTENT_LABEL, DEFAULT_RANGE, PASSWORD_FILE, image_name
 from weave_cli.base.errors import DockerError, RouterError
 from weave_cli.base.host_files import on_host
-from weave_cli.base.names import COMPONENT_LABEL, CONTENT_LABEL, DEFAULT_RANGE, PASSWORD_FILE, image_name
 from weave_cli.base.settings import read_settings
-from weave_cli.deploy import builds
 from weave_cli.deploy.config.launch_options import make_launch_options
 from weave_cli.deploy.helper import recovery_job
 from weave_cli.deploy.image.recipe import content_id
@@ -28,6 +27,7 @@ from weave_cli.host.system import systemd
 from weave_cli.lifecycle import change, executor, interrupted_changes
 from weave_cli.lifecycle.pending import read_pending
 from weave_cli.lifecycle.session import Session
+from weave_cli.local import builds
 from weave_cli.router_api.sync import RouterClient
 
 #: Options with which the router or the plugin exits at its start.

@@ -7,9 +7,9 @@ import subprocess
 import pytest
 
 from tests.unit.lifecycle.machine import BAD_ROUTER, VOLUME
+from weave_cli.base.constants import PLUGIN_STATE
 from weave_cli.base.errors import WeaveError
 from weave_cli.base.host_files import on_host
-from weave_cli.base.names import PLUGIN_STATE
 from weave_cli.base.secret_files import RESTORED_FILE
 from weave_cli.deploy.config.host_config import config_path
 from weave_cli.deploy.state_files import backup_path, find_state_directory

@@ -7,7 +7,7 @@ import pytest
 from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.launch_host import make_fake_host
 from tests.fakes.reporter import FakeReporter
-from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, LABEL
+from weave_cli.base.constants import DOCKER_GATEWAY_BRIDGE, LABEL
 from weave_cli.base.settings import read_settings
 from weave_cli.engine.gateway_network import SUBNET6
 from weave_cli.engine.gateway_settings import REPLACED_LABEL

@@ -7,8 +7,8 @@ from contextlib import suppress
 import pytest
 
 from tests.unit.lifecycle.machine import BAD_PLUGIN, BAD_ROUTER, Killed, Machine
+from weave_cli.base.constants import CONTENT_LABEL
 from weave_cli.base.errors import DockerError, WeaveError
-from weave_cli.base.names import CONTENT_LABEL
 from weave_cli.deploy.config.host_config import config_path, read_config
 from weave_cli.deploy.config.values import DOCKER_ARGS
 from weave_cli.deploy.systemd.service_units import RECOVERY_UNIT

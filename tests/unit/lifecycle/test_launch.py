@@ -19,7 +19,7 @@ from weave_cli.base.errors import DockerError, UsageError
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.deploy.config.host_config import HostConfig, write_config
 from weave_cli.deploy.config.launch_options import Component, LaunchOptions, make_launch_options
-from weave_cli.deploy.config.recovery import add_daemons
+from weave_cli.deploy.config.lost_options import add_daemons
 from weave_cli.deploy.image import builder
 from weave_cli.deploy.own_containers import AlreadyRunningError, NameInUseError, RestartingError
 from weave_cli.host.system.listeners import INVISIBLE_OWNER

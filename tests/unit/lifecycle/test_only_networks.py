@@ -5,8 +5,8 @@ import json
 import pytest
 
 from tests.unit.lifecycle.plans import plan_reset
+from weave_cli.base.constants import SHARED_KEY_OPTION
 from weave_cli.base.errors import UsageError, WeaveError
-from weave_cli.base.names import SHARED_KEY_OPTION
 from weave_cli.base.secret_files import MEMBERS_FILE
 from weave_cli.deploy.config.host_config import config_path
 from weave_cli.deploy.config.launch_options import COMPONENTS

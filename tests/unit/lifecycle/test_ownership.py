@@ -6,9 +6,9 @@ import pytest
 
 from tests.unit.lifecycle.machine import VOLUME, Killed
 from tests.unit.lifecycle.plans import plan_reset
+from weave_cli.base.constants import LABEL
 from weave_cli.base.errors import DockerError, HostError
 from weave_cli.base.host_files import on_host
-from weave_cli.base.names import LABEL
 from weave_cli.deploy.helper.resume_container import list_resumers
 from weave_cli.deploy.systemd import services
 from weave_cli.deploy.systemd.service_units import (

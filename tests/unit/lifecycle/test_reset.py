@@ -15,9 +15,9 @@ from tests.fakes.mesh_reports import mesh_report, name_of
 from tests.fakes.reporter import FakeReporter
 from tests.fakes.router_http import CannedRouterApi, serving
 from tests.unit.lifecycle.plans import apply, dry_run, plan_reset
+from weave_cli.base.constants import COMPONENT_LABEL, GUARD_LABEL, LABEL
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import DockerError, RouterError
-from weave_cli.base.names import COMPONENT_LABEL, GUARD_LABEL, LABEL
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.deploy import own_containers
 from weave_cli.deploy.own_containers import NameInUseError

@@ -10,8 +10,8 @@ from tests.fakes.docker_engine import FakeEngine, FakeImage
 from tests.fakes.launch_host import make_fake_host
 from tests.fakes.reporter import FakeReporter
 from tests.unit.lifecycle.plans import apply, plan_stop
+from weave_cli.base.constants import CONTENT_LABEL, PASSWORD_FILE, image_name
 from weave_cli.base.errors import DockerError
-from weave_cli.base.names import CONTENT_LABEL, PASSWORD_FILE, image_name
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.deploy.helper import resume_container
 from weave_cli.engine.lookup import find_our_container

@@ -14,7 +14,7 @@ from tests.unit.lifecycle.plans import (
     plan_stop_plugin,
     plan_stop_router,
 )
-from weave_cli.base.names import SHARED_LABEL
+from weave_cli.base.constants import SHARED_LABEL
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.deploy.own_containers import NameInUseError
 

@@ -10,8 +10,8 @@ from tests.fakes.docker_engine import FakeEngine, FakePlugin
 from tests.fakes.launch_host import make_fake_host
 from tests.fakes.reporter import FakeReporter
 from tests.unit.lifecycle.plans import apply, plan_stop_plugin
+from weave_cli.base.constants import SWARM_DRIVER
 from weave_cli.base.errors import DockerError
-from weave_cli.base.names import SWARM_DRIVER
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.deploy.config.launch_options import make_launch_options
 from weave_cli.deploy.own_containers import NameInUseError

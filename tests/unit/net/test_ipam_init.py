@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.ipam_init import IpamInit, choose_ipam_init, parse_ipam_init
 
 ONE, TWO = PeerName(0x7A0000000001), PeerName(0x7A0000000002)

@@ -11,12 +11,12 @@ from typing import Any
 from unittest.mock import Mock, patch
 
 from tests.fakes.docker_engine import FakeDocker, FakeEngine
-from tests.fakes.router_api import FakeRouterApi, running_router
+from tests.fakes.fake_router import FakeRouterApi, running_router
 from tests.fakes.veth_pairs import FakeVethPairs
-from weave_cli.attach.addresses.controller import Timing
-from weave_cli.attach.addresses.runner import AddressRunner, Ipam
-from weave_cli.attach.addresses.states import State
-from weave_cli.attach.addresses.table import ContainerAddress
+from weave_cli.addresses.controller import Timing
+from weave_cli.addresses.runner import AddressRunner, Ipam
+from weave_cli.addresses.states import State
+from weave_cli.addresses.table import ContainerAddress
 from weave_cli.net.addresses import Cidr, format_address
 from weave_cli.net.network_config import NetworkConfig
 from weave_cli.plugin.gateway_keeper import GatewayKeeper
@@ -28,7 +28,7 @@ from weave_cli.plugin.ipam.remote_conflicts import RemoteConflicts
 from weave_cli.plugin.joins import Joins
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.lan_members import LanMembers
-from weave_cli.plugin.network_driver import Admission, NetworkDriver, UnusedDevices
+from weave_cli.plugin.network_driver import EndpointPolicy, NetworkDriver, UnusedDevices
 from weave_cli.plugin.orphans import Cleaner
 from weave_cli.plugin.placements import PlacementKeeper
 from weave_cli.plugin.protocol import Pool
@@ -122,7 +122,7 @@ async def running_drivers(
         closing(Journal(str(tmp_path / "plugin.db"))) as journal,
         patch.object(local_endpoints, "is_link_present", links.is_present),
         patch.object(local_endpoints, "has_endpoint", lambda _client, _network, endpoint: endpoint in listed),
-        patch("weave_cli.attach.addresses.observation.list_addresses_or_warn", list),
+        patch("weave_cli.addresses.observation.list_addresses_or_warn", list),
     ):
         async with running_router() as router, AsyncRouterClient(router.address) as client:
             endpoints = local_endpoints.LocalEndpoints(docker, journal, ())
@@ -141,7 +141,7 @@ async def running_drivers(
                 links=links,
                 addresses=runner,
                 endpoints=endpoints,
-                admission=Admission(
+                admission=EndpointPolicy(
                     journal,
                     addresses,
                     Mock(Cleaner),

@@ -7,7 +7,7 @@ from typing import Any
 from tests.fakes.docker_engine import FakeContainer
 from tests.fakes.until import until
 from tests.unit.plugin.registrar_host import Host
-from weave_cli.base.names import HOST_LINK_PREFIX, host_link
+from weave_cli.base.constants import HOST_LINK_PREFIX, host_link
 from weave_cli.router_api.container_records import ContainerRecord
 
 

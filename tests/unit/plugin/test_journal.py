@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from tests.releases import RELEASES, read_git
-from weave_cli.attach.addresses.states import State
-from weave_cli.attach.addresses.table import AddressTable, ContainerAddress
+from weave_cli.addresses.states import State
+from weave_cli.addresses.table import AddressTable, ContainerAddress
 from weave_cli.base.errors import StoreError
 from weave_cli.net.addresses import Cidr, parse_address
 from weave_cli.net.network_config import NetworkConfig

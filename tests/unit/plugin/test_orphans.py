@@ -10,10 +10,10 @@ from unittest.mock import Mock
 import pytest
 
 from tests.fakes.docker_engine import FakeDocker, FakeEngine
-from tests.fakes.router_api import FakeRouterApi, running_router
+from tests.fakes.fake_router import FakeRouterApi, running_router
 from tests.fakes.until import until
 from tests.fakes.veth_pairs import FakeVethPairs
-from weave_cli.attach.addresses.table import AddressTable
+from weave_cli.addresses.table import AddressTable
 from weave_cli.base.errors import DockerError
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.network_config import NetworkConfig, default_config

@@ -6,7 +6,7 @@ from tests.fakes.until import until
 from tests.unit.plugin.registrar_host import running_registrar
 from tests.unit.plugin.started_containers import start
 from weave_cli.attach.records import make_details
-from weave_cli.base.names import PROJECT_LABEL
+from weave_cli.base.constants import PROJECT_LABEL
 from weave_cli.engine.container_values import require_running
 from weave_cli.router_api.discovery import ONEOFF_LABEL, SERVICE_LABEL, format_details
 

@@ -31,7 +31,7 @@ async def test_last_check_counts_after_a_pause(log, expected):
 
 
 async def test_check_that_fails_after_a_pause_is_noticed_without_an_event(monkeypatch):
-    monkeypatch.setattr("weave_cli.attach.registrar.record_publisher._HEALTH_POLL_S", 0.02)
+    monkeypatch.setattr("weave_cli.registrar.record_publisher._HEALTH_POLL_S", 0.02)
     async with running_registrar() as host:
         web, record = await start(host, health="unhealthy", health_log=[_PASSED])
         assert record.health is Health.HEALTHY

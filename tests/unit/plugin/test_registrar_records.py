@@ -11,7 +11,7 @@ import pytest
 from tests.fakes.until import until
 from tests.unit.plugin.registrar_host import running_registrar
 from tests.unit.plugin.started_containers import start
-from weave_cli.base.names import HOST_LINK_PREFIX, ISOLATED_OPTION, SHARED_KEY_OPTION, host_link
+from weave_cli.base.constants import HOST_LINK_PREFIX, ISOLATED_OPTION, SHARED_KEY_OPTION, host_link
 from weave_cli.engine.events import ContainerEvent, read_event
 from weave_cli.net.addresses import parse_address
 from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord, Health, format_record

@@ -8,9 +8,9 @@ from tests.fakes.records import make_record
 from tests.fakes.until import until
 from tests.unit.plugin.registrar_host import running_registrar
 from tests.unit.plugin.started_containers import start
-from weave_cli.attach.registrar.stop_signals import StopSignals
 from weave_cli.engine.container_values import require_running
 from weave_cli.engine.events import ContainerEvent, read_event
+from weave_cli.registrar.stop_signals import StopSignals
 from weave_cli.router_api.container_records import Health, format_record, parse_record
 
 
@@ -40,7 +40,7 @@ def test_only_the_stop_signal_counts(config, signal, seconds):
 
 
 async def test_container_that_survives_its_stop_signal_returns(monkeypatch):
-    monkeypatch.setattr("weave_cli.attach.registrar.stop_signals._DEFAULT_TIMEOUT_S", 0)
+    monkeypatch.setattr("weave_cli.registrar.stop_signals._DEFAULT_TIMEOUT_S", 0)
 
     async with running_registrar() as host:
         web, _ = await start(host)

@@ -3,8 +3,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.base.errors import RouterError
+from weave_cli.registrar.router_monitor import RouterMonitor
 
 DOWN = RouterError("weave is not running")
 

@@ -11,7 +11,7 @@ from unittest.mock import patch
 import pytest
 
 from tests.fakes.docker_engine import FakeDocker, FakeEngine
-from tests.fakes.router_api import FakeRouterApi, running_router
+from tests.fakes.fake_router import FakeRouterApi, running_router
 from tests.fakes.until import until
 from tests.unit.plugin.network_rows import row
 from weave_cli.base.errors import DockerError, UsageError

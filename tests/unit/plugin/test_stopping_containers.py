@@ -7,7 +7,7 @@ import pytest
 
 from tests.fakes.docker_engine import FakeDocker, FakeEngine
 from tests.fakes.locks import locked
-from weave_cli.base.names import COMPONENT_LABEL
+from weave_cli.base.constants import COMPONENT_LABEL
 from weave_cli.engine.events import ContainerEvent
 from weave_cli.plugin.journal import Journal
 from weave_cli.plugin.shutdown import outlast_stopping_containers

@@ -8,7 +8,7 @@ import pytest
 
 from tests.fakes.router_disk import JournalStore
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.daemon.router_options import RouterOptions
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.router.identity import keep_shared_range

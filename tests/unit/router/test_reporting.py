@@ -5,12 +5,12 @@ from __future__ import annotations
 import json
 from types import SimpleNamespace
 
-from tests.fakes.api_router import report_node
+from tests.fakes.real_router import report_node
 from weave_cli.base.connection_failures import Failure, FailureCode
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
+from weave_cli.diagnosis.connections import find_failure, find_refusal
 from weave_cli.router.mesh.dialling.schedule import TargetStatus
 from weave_cli.router.peers.peer_contacts import UnreachablePeer
-from weave_cli.router_api.report.connections import find_failure, find_refusal
 from weave_cli.router_api.report.mesh import Router
 
 _SKEW = Failure("reworded\n", FailureCode.CLOCK_SKEW, 7200)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.fakes.api_router import THEM, US, ApiRouter, running
+from tests.fakes.real_router import THEM, US, ApiRouter, running
 from tests.fakes.router_http import CannedResponse, serving
 from tests.fakes.until import until
 from weave_cli.net.addresses import parse_cidr

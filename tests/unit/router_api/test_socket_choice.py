@@ -8,9 +8,9 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-from tests.fakes.api_router import US, ApiRouter
+from tests.fakes.real_router import US, ApiRouter
+from weave_cli.base.constants import STATE_DIRECTORY
 from weave_cli.base.control_socket import TcpChanges
-from weave_cli.base.names import STATE_DIRECTORY
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.http.server import ApiServer
 from weave_cli.router_api.aio import AsyncRouterClient

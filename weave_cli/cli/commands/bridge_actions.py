@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Final
 
 from weave_cli.attach.bridge import firewall_facts
+from weave_cli.base.constants import BRIDGE, BRIDGE_VETH_PEER_PREFIX, BRIDGE_VETH_PREFIX
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError, UsageError
 from weave_cli.base.lock import host_lock
-from weave_cli.base.names import BRIDGE, BRIDGE_VETH_PEER_PREFIX, BRIDGE_VETH_PREFIX
 from weave_cli.cli.commands.bridge_type import find_bridge_type
 from weave_cli.cli.framework.session import root_session
 from weave_cli.deploy.config.stored_limit import refuse_if_limited

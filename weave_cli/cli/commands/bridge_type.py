@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
+from weave_cli.base.constants import BRIDGE
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import BRIDGE
 
 _DEVICES: Final = Path("/sys/class/net")
 _GO_DATAPATH: Final = "datapath"

@@ -15,9 +15,9 @@ from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.host_port import split_host_port
 from weave_cli.cli.output.result import Output
+from weave_cli.diagnosis.advice import explain_failure
+from weave_cli.diagnosis.connections import find_failure
 from weave_cli.lifecycle.membership.join import AwaitedPeer, resolve
-from weave_cli.router_api.report.advice import explain_failure
-from weave_cli.router_api.report.connections import find_failure
 from weave_cli.router_api.report.mesh import LocalConnection, Router
 from weave_cli.router_api.sync import RouterClient
 

@@ -8,20 +8,22 @@ from typing import Final
 
 from weave_cli.attach.records import map_shared_network_ids
 from weave_cli.base.clock import poll
+from weave_cli.base.constants import DISCOVERY_SOCKET
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError, RouterError, UsageError
 from weave_cli.base.fixes import Message
 from weave_cli.base.interrupts import FINISHED, uninterruptible
-from weave_cli.base.names import DISCOVERY_SOCKET
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.doctor.checks.discovery import SELINUX_REMEDY, find_network_problem, list_problems
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.framework.session import docker_session
 from weave_cli.cli.output.console import format_list
 from weave_cli.deploy.config.stored_limit import read_only_networks
-from weave_cli.deploy.router_call import call_router
-from weave_cli.deploy.status import read_report
+from weave_cli.diagnosis.host_states import list_hosts
+from weave_cli.diagnosis.services import UNREACHABLE, list_services
 from weave_cli.engine.connection.client import open_docker, read_info
+from weave_cli.local.router_call import call_router
+from weave_cli.local.status import read_report
 from weave_cli.net.only_networks import Use, describe_refusal, format_option
 from weave_cli.router_api.container_calls import (
     disable_discovery,
@@ -31,8 +33,6 @@ from weave_cli.router_api.container_calls import (
     put_shared_prefixes,
 )
 from weave_cli.router_api.discovery import DEFAULT_PREFIXES, DiscoveryStatus, has_prefix, parse_prefixes
-from weave_cli.router_api.report.host_states import list_hosts
-from weave_cli.router_api.report.services import UNREACHABLE, list_services
 
 _READY_TIMEOUT_S: Final = 5.0
 _POLL_S: Final = 0.1

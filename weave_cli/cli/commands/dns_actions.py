@@ -9,18 +9,19 @@ from typing import Final
 import click
 
 from weave_cli.attach.dns import find_dns_server
+from weave_cli.base.constants import DEFAULT_DOMAIN, EXTERN_OWNER
 from weave_cli.base.error_codes import Code, ExitStatus, NoticeCode
 from weave_cli.base.errors import HostError, RouterError, UsageError
 from weave_cli.base.escaping import quote_argument
-from weave_cli.base.names import DEFAULT_DOMAIN, EXTERN_OWNER
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.framework.output_options import get_output, report_no_effect
-from weave_cli.deploy.router_call import RouterStoppedError, call_router
-from weave_cli.deploy.status import read_report
 from weave_cli.deploy.systemd.services import format_log_command
+from weave_cli.diagnosis.limited_names import LimitedNames, read_limited_names
 from weave_cli.engine import lookup
 from weave_cli.engine.container_values import RunningContainer
 from weave_cli.host.netlink.netns import read_guest_addresses
+from weave_cli.local.router_call import RouterStoppedError, call_router
+from weave_cli.local.status import read_report
 from weave_cli.net.addresses import Address, format_address, split_addresses
 from weave_cli.router_api.dns_client import (
     InvalidNameError,
@@ -29,7 +30,6 @@ from weave_cli.router_api.dns_client import (
     resolve_addresses,
 )
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
-from weave_cli.router_api.report.limited_names import LimitedNames, read_limited_names
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.responses import NoDnsError
 from weave_cli.router_api.sync import RouterClient

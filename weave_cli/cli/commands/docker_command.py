@@ -9,10 +9,10 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Final
 
+from weave_cli.base.constants import RUN_LABEL
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import DockerError
 from weave_cli.base.interrupts import Interrupted, undoing, undone_by, uninterruptible
-from weave_cli.base.names import RUN_LABEL
 from weave_cli.base.settings import Settings
 from weave_cli.cli.framework.location import Needs
 from weave_cli.cli.framework.remote import run_remotely

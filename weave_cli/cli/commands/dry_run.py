@@ -8,23 +8,23 @@ from weave_cli.attach.address_claims import find_addresses
 from weave_cli.attach.bridge import firewall_facts
 from weave_cli.attach.container import container_errors, list_kept
 from weave_cli.attach.records import list_names
+from weave_cli.base.constants import BRIDGE, EXPOSE_OWNER, GUEST_LINK
 from weave_cli.base.errors import RouterError
-from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, GUEST_LINK
 from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.base.settings import Settings
 from weave_cli.cli.members.sole_services import report_sole_services
-from weave_cli.deploy.status import read_report
 from weave_cli.deploy.systemd.boot_guard import plan_boot_guard_removal
+from weave_cli.diagnosis.reinstalled_hosts import find_takeover_hint
 from weave_cli.engine import lookup
 from weave_cli.engine.connection.client import Docker
 from weave_cli.host.devices.guest import read_guest
 from weave_cli.host.firewall.facts import FirewallFacts
 from weave_cli.host.firewall.own_rules import plan_chains, read_exposures
 from weave_cli.host.netlink.netns import is_in_our_namespace
+from weave_cli.local.status import read_report
 from weave_cli.net.addresses import AddressSpec, Cidr, format_address, list_unused
 from weave_cli.router_api.report.dns import list_live_names
 from weave_cli.router_api.report.ipam import check_unambiguous, list_owners
-from weave_cli.router_api.report.reinstalled_hosts import find_takeover_hint
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.sync import RouterClient
 

@@ -14,9 +14,9 @@ from weave_cli.attach import address_claims
 from weave_cli.attach.bridge import ensure_bridge, firewall_facts
 from weave_cli.attach.records import remove_container_names
 from weave_cli.base import lock
+from weave_cli.base.constants import EXPOSE_OWNER, MESH_NETWORK
 from weave_cli.base.errors import HostError, RouterError, UsageError
 from weave_cli.base.interrupts import FINISHED, undone_by, uninterruptible
-from weave_cli.base.names import EXPOSE_OWNER, MESH_NETWORK
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.cli.commands.dns_actions import warn_if_not_added
@@ -33,7 +33,6 @@ from weave_cli.cli.framework.options import split_addresses_only
 from weave_cli.cli.framework.output_options import emit_addresses, print_dry_run
 from weave_cli.cli.framework.session import root_session
 from weave_cli.deploy.config.stored_limit import refuse_if_limited
-from weave_cli.deploy.router_call import call_router, explain_unreachable, is_router_down, wait_for_router
 from weave_cli.deploy.systemd.boot_guard import update_boot_guard
 from weave_cli.host.devices.bridge import announce_exposed, ensure_exposed, read_exposed, remove_exposed
 from weave_cli.host.firewall.facts import Exposure
@@ -43,6 +42,7 @@ from weave_cli.host.firewall.own_rules import (
     read_exposures,
 )
 from weave_cli.host.system.pending_exposures import remove_pending, save_pending
+from weave_cli.local.router_call import call_router, explain_unreachable, is_router_down, wait_for_router
 from weave_cli.net.addresses import AddressSpec, Cidr, FromSubnet, list_unused
 from weave_cli.net.only_networks import Use
 from weave_cli.router_api.exposures import list_exposures, parse_sources, set_automatic_dns

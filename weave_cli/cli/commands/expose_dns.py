@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 
-from weave_cli.attach.host_dns import list_link_dns, update_resolved
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import HostError, RouterError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.reporter import Reporter
 from weave_cli.host.system.name_service import read_name_service
 from weave_cli.host.system.resolved import LinkDns, has_run, open_resolved
+from weave_cli.local.host_dns import list_link_dns, update_resolved
 from weave_cli.router_api.exposures import list_exposures
 from weave_cli.router_api.report.exposures import (
     DNSMASQ_BINDING,

@@ -5,20 +5,20 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 
 from weave_cli.base import lock
+from weave_cli.base.constants import MESH_NETWORK
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import UsageError
 from weave_cli.base.fixes import Message
 from weave_cli.base.interrupts import FINISHED, uninterruptible
-from weave_cli.base.names import MESH_NETWORK
 from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.cli.commands.expose_dns import explain_names, updating_resolved
 from weave_cli.cli.doctor.checks.exposure_routing import check_admitted_hosts, check_exposed_routes
 from weave_cli.cli.doctor.peer_facts import read_peers
-from weave_cli.deploy.router_call import call_router
 from weave_cli.deploy.systemd.boot_guard import plan_boot_guard_removal
 from weave_cli.host.system.sysctls import list_disabled_forwarding
+from weave_cli.local.router_call import call_router
 from weave_cli.net.addresses import Cidr, parse_cidr
 from weave_cli.router_api import exposures
 from weave_cli.router_api.report.exposures import ExposureStatus, list_no_longer_admitted, name_network

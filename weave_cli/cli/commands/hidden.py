@@ -55,8 +55,8 @@ def attach_router() -> None:
     """Register attached containers with the router again, as 'weave launch' does."""
     from weave_cli.attach.router_restore import restore_router_state
     from weave_cli.cli.framework.session import root_session
-    from weave_cli.deploy.router_call import call_router
     from weave_cli.engine.connection.client import open_docker
+    from weave_cli.local.router_call import call_router
     from weave_cli.router_api.sync import RouterClient
 
     with root_session() as (settings, progress):

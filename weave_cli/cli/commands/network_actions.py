@@ -10,13 +10,7 @@ from contextlib import suppress
 from typing import Final
 
 from weave_cli.base.clock import poll, read_steady
-from weave_cli.base.docker_service import STOP_EFFECT
-from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.errors import DockerError, HostError, RouterError, UsageError
-from weave_cli.base.escaping import escape_line
-from weave_cli.base.fixes import Message
-from weave_cli.base.interrupts import FINISHED, uninterruptible
-from weave_cli.base.names import (
+from weave_cli.base.constants import (
     GLOBAL_DRIVER,
     IP_RANGE_OPTION,
     IPV6_OPTION,
@@ -26,6 +20,12 @@ from weave_cli.base.names import (
     PLUGIN_CONTAINER,
     SHARED_LABEL,
 )
+from weave_cli.base.docker_service import STOP_EFFECT
+from weave_cli.base.error_codes import NoticeCode
+from weave_cli.base.errors import DockerError, HostError, RouterError, UsageError
+from weave_cli.base.escaping import escape_line
+from weave_cli.base.fixes import Message
+from weave_cli.base.interrupts import FINISHED, uninterruptible
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.commands.discovery_actions import warn_if_network_changed
 from weave_cli.cli.commands.network_hosts import explain_local_state, read_hosts, wait_for_hosts
@@ -34,8 +34,6 @@ from weave_cli.cli.doctor.peer_facts import read_peers
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.framework.session import docker_session
 from weave_cli.cli.output.console import format_list
-from weave_cli.deploy.router_call import call_router
-from weave_cli.deploy.status import read_report
 from weave_cli.deploy.systemd.services import format_log_command
 from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.engine.connection.client import Docker, open_docker, read_engine_facts
@@ -45,6 +43,8 @@ from weave_cli.lifecycle.operations.gateway_bridge import (
     list_obstacles,
     needs_operator_for_ipv6,
 )
+from weave_cli.local.router_call import call_router
+from weave_cli.local.status import read_report
 from weave_cli.net.addresses import is_ipv6, parse_cidr, parse_subnet
 from weave_cli.net.container_isolation import ISOLATE_CONTAINERS
 from weave_cli.net.ip_ranges import format_ip_ranges, parse_ip_ranges

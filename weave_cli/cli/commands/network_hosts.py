@@ -10,8 +10,8 @@ from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError, RouterError, UsageError
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.framework.output_options import get_output
-from weave_cli.deploy.router_call import call_router
-from weave_cli.deploy.status import read_report
+from weave_cli.local.router_call import call_router
+from weave_cli.local.status import read_report
 from weave_cli.net.only_networks import describe_unlisted
 from weave_cli.router_api.network_calls import accept_network, list_host_copies
 from weave_cli.router_api.network_copies import CopyState

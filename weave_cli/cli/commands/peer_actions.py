@@ -20,13 +20,13 @@ from weave_cli.cli.commands.dry_run import plan_takeover
 from weave_cli.cli.framework.output_options import get_output, print_dry_run, report_no_effect
 from weave_cli.cli.members.sole_services import report_sole_services
 from weave_cli.cli.output.result import describe_error
-from weave_cli.deploy.router_call import call_router
-from weave_cli.deploy.status import read_report
+from weave_cli.diagnosis.host_states import list_hosts
+from weave_cli.diagnosis.reinstalled_hosts import find_takeover_hint
+from weave_cli.local.router_call import call_router
+from weave_cli.local.status import read_report
 from weave_cli.net.addresses import normalize_ip, split_target
 from weave_cli.net.join_token import PREFIX as TOKEN_PREFIX
 from weave_cli.router_api.error_reasons import RequestRefusedError
-from weave_cli.router_api.report.host_states import list_hosts
-from weave_cli.router_api.report.reinstalled_hosts import find_takeover_hint
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.sync import RouterClient
 

@@ -87,6 +87,6 @@ def prime() -> None:
 
     Returns once the hosts have agreed on how to divide the address range. Prints nothing.
     """
-    from weave_cli.deploy.router_call import call_router
+    from weave_cli.local.router_call import call_router
 
     call_router(lambda api: api.wait_for_ring(), read_settings())

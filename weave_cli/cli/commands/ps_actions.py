@@ -7,9 +7,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from weave_cli.base.constants import BRIDGE, EXPOSE_OWNER, MESH_NETWORK, host_link
 from weave_cli.base.error_codes import ExitStatus
 from weave_cli.base.errors import RouterError
-from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, MESH_NETWORK, host_link
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.framework.output_options import get_output, report_no_effect
 from weave_cli.cli.output.console import format_list

@@ -14,11 +14,11 @@ from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.deploy import own_containers
 from weave_cli.deploy.observation import find_component
-from weave_cli.deploy.router_call import call_router
 from weave_cli.deploy.start_advice import read_start_advice
-from weave_cli.deploy.status import read_report
 from weave_cli.engine.connection.client import Docker
 from weave_cli.host.system import systemd
+from weave_cli.local.router_call import call_router
+from weave_cli.local.status import read_report
 from weave_cli.router_api.endpoints import rejoin
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.responses import RejoinResult

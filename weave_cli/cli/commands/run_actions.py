@@ -17,12 +17,12 @@ from weave_cli.cli.framework.session import docker_session
 from weave_cli.cli.output.progress import Progress
 from weave_cli.deploy import own_containers
 from weave_cli.deploy.config.stored_limit import refuse_if_limited
-from weave_cli.deploy.router_call import wait_for_router
 from weave_cli.engine import lookup
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.container_values import NotRunningError
 from weave_cli.host.devices.guest import read_guest
 from weave_cli.host.netlink.netns import is_in_our_namespace
+from weave_cli.local.router_call import wait_for_router
 from weave_cli.net.addresses import AddressSpec, Fixed, check_assignable
 
 

@@ -8,11 +8,11 @@ from contextlib import suppress
 import click
 
 from weave_cli.attach.dns import find_dns_server, find_domain
+from weave_cli.base.constants import DNS_PORT
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import HostError, UsageError, WeaveError
 from weave_cli.base.host_port import join_host_port
 from weave_cli.base.lock import host_lock
-from weave_cli.base.names import DNS_PORT
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.cli.dns_default import changes, notices

@@ -98,7 +98,7 @@ def plan_enable(
             "WARNING: containers cannot reach any name server of this host, so they will resolve no names"
             " while weave is stopped. Add one: weave dns-default enable --fallback ADDRESS"
         )
-    changed = files.Record(
+    changed = files.SavedChanges(
         file=state.file,
         servers=servers,
         former=former,
@@ -184,7 +184,7 @@ def _report_ndots(state: DockerDns, added: list[str] | None, reporter: Reporter)
         )
 
 
-def _plan_undo(record: files.Record, address: str | None) -> list[Edit]:
+def _plan_undo(record: files.SavedChanges, address: str | None) -> list[Edit]:
     before = text = files.read_config(record.file)
     if before is not None:
         text = resolver_options.remove_options(before, record)

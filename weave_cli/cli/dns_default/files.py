@@ -19,7 +19,7 @@ DAEMON_JSON: Final = PACKAGE.config_file
 RECORD: Final = DNS_DEFAULT_RECORD
 
 
-class Record(NamedTuple):
+class SavedChanges(NamedTuple):
     """What `enable` changed."""
 
     file: str
@@ -64,7 +64,7 @@ def read_config(path: str) -> str | None:
     return text
 
 
-def read_record() -> Record | None:
+def read_record() -> SavedChanges | None:
     """Read the record of what `enable` changed; None if it changed nothing. Raises HostError."""
     data = _read(RECORD)
     if data is None:
@@ -78,9 +78,9 @@ def read_record() -> Record | None:
         ) from error
 
 
-def _parse_record(data: bytes) -> Record:
+def _parse_record(data: bytes) -> SavedChanges:
     stored = daemon_json.parse(data.decode("utf-8-sig"))
-    record = Record(
+    record = SavedChanges(
         file=stored["file"],
         servers=stored["servers"],
         former=stored["former"],
@@ -99,7 +99,7 @@ def _parse_record(data: bytes) -> Record:
     return record
 
 
-def _format_record(record: Record) -> str:
+def _format_record(record: SavedChanges) -> str:
     stored = {
         "file": record.file,
         "servers": record.servers,
@@ -115,7 +115,7 @@ def _format_record(record: Record) -> str:
     return json.dumps(stored, indent=2) + "\n"
 
 
-def write_record(record: Record | None) -> None:
+def write_record(record: SavedChanges | None) -> None:
     write(RECORD, None if record is None else _format_record(record))
 
 

@@ -11,9 +11,9 @@ from weave_cli.base.errors import RouterError, WeaveError
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.cli.dns_default import side_effects
+from weave_cli.diagnosis.limited_names import describe_name_limit
 from weave_cli.engine.connection.client import open_docker
 from weave_cli.engine.lookup import inspect_rows, list_container_rows
-from weave_cli.router_api.report.limited_names import describe_name_limit
 from weave_cli.router_api.sync import RouterClient
 
 #: The plugin copies the record for the router every 2 s, and the router reads it every second.

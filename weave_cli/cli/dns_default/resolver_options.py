@@ -40,7 +40,7 @@ def set_options(text: str, options: list[str] | None) -> str:
     return text if options is None else daemon_json.set_value(text, KEY, json.dumps(options))
 
 
-def remove_options(text: str, record: files.Record | None) -> str:
+def remove_options(text: str, record: files.SavedChanges | None) -> str:
     """Remove the options that `enable` added, unless they have been edited since."""
     if record is None or record.options != read_options(text):
         return text

@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from weave_cli.cli.dns_default import daemon_json
-from weave_cli.cli.dns_default.files import Record
+from weave_cli.cli.dns_default.files import SavedChanges
 from weave_cli.host.system.replaced_servers import find_replacement, is_usable, select_usable
 
 #: Resolvers read three `nameserver` lines, and weaveDNS takes one.
@@ -22,7 +22,7 @@ MAX_FALLBACKS: Final = 2
 class ServerList:
     """A *value* is the JSON text of `dns`, as the user has formatted it; None if the key is missing."""
 
-    def __init__(self, text: str, record: Record | None, address: str | None) -> None:
+    def __init__(self, text: str, record: SavedChanges | None, address: str | None) -> None:
         """text: of daemon.json. address: the current one of weaveDNS, which the record may not have yet."""
         self._text = text
         self._record = record
@@ -96,7 +96,7 @@ def choose_fallbacks(servers: Iterable[str], ours: set[str]) -> list[str]:
     return sorted(usable, key=lambda server: ":" in server)[:MAX_FALLBACKS]
 
 
-def _list_replaced(record: Record) -> tuple[str, ...]:
+def _list_replaced(record: SavedChanges) -> tuple[str, ...]:
     """The servers that `enable` replaced. A record of 0.7.0 has them only in `former`."""
     return select_usable([] if record.was_listed else _decode(record.former), record.servers[0])
 

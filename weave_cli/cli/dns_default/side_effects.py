@@ -7,7 +7,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from weave_cli.base.names import PLUGIN_DRIVERS
+from weave_cli.base.constants import PLUGIN_DRIVERS
 from weave_cli.engine.api_types import ContainerDetails
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.container_values import read_networks, uses_other_namespace

@@ -22,7 +22,7 @@ class DockerDns(NamedTuple):
     """The values of `--dns` on dockerd's command line."""
     option_flags: list[str]
     """Those of `--dns-opt`."""
-    record: files.Record | None
+    record: files.SavedChanges | None
     dockerd: Server | None
     """The dockerd process; None if it is not running, or its process is not visible."""
 

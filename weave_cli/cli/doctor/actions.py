@@ -22,7 +22,7 @@ from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.framework.session import docker_session, root_session
 from weave_cli.cli.output.console import paint
 from weave_cli.cli.output.wrapping import wrap, wrap_fix
-from weave_cli.deploy.router_call import wait_for_router
+from weave_cli.local.router_call import wait_for_router
 
 _POLL_S: Final = 1.0
 _CHANGE_LIMIT_S: Final = 60.0

@@ -6,13 +6,13 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
+from weave_cli.base.constants import PLUGIN_CONTAINER, PROXY_CONTAINER
 from weave_cli.base.errors import DockerError, HostError, RouterError, StoreError
-from weave_cli.base.names import PLUGIN_CONTAINER, PROXY_CONTAINER
 from weave_cli.base.settings import Settings
 from weave_cli.cli.doctor.peer_facts import PeerFacts, read_peers
 from weave_cli.deploy.config.host_config import HostConfig, read_config
 from weave_cli.deploy.config.launch_options import LaunchOptions
-from weave_cli.deploy.config.recovery import find_config
+from weave_cli.deploy.config.lost_options import find_config
 from weave_cli.deploy.config.values import collect_values, expand_values
 from weave_cli.deploy.host_state import Pending
 from weave_cli.deploy.systemd.services import find_service

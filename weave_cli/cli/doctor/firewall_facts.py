@@ -13,9 +13,15 @@ from typing import Final
 
 from weave_cli.attach.bridge import firewall_facts
 from weave_cli.base.clock import read_steady
+from weave_cli.base.constants import (
+    DEFAULT_RANGE,
+    DNS_PORT,
+    DOCKER_GATEWAY_BRIDGE,
+    PLUGIN_DRIVERS,
+    TUNNEL_DEVICE,
+)
 from weave_cli.base.errors import DockerError, HostError, WeaveError
 from weave_cli.base.host_port import host_of
-from weave_cli.base.names import DEFAULT_RANGE, DNS_PORT, DOCKER_GATEWAY_BRIDGE, PLUGIN_DRIVERS, TUNNEL_DEVICE
 from weave_cli.base.settings import Settings, is_older
 from weave_cli.cli.dns_default.state import read_docker_dns
 from weave_cli.cli.doctor.checks.firewall import check_firewall
@@ -23,6 +29,8 @@ from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.daemon_commands import format_resume
 from weave_cli.cli.doctor.findings import Finding, Verdict
 from weave_cli.cli.doctor.firewall_state import FirewallState
+from weave_cli.diagnosis.connections import find_live_connections, is_needed, may_be_blocked
+from weave_cli.diagnosis.host_states import HostCondition, list_hosts
 from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.engine.connection.client import read_info
 from weave_cli.host.devices.bridge import read_bridge
@@ -53,8 +61,6 @@ from weave_cli.host.netlink.interfaces import find_interface_address
 from weave_cli.host.system.own_addresses import is_behind_weave
 from weave_cli.net.addresses import format_address, is_in_subnets, parse_address, parse_any_cidr, parse_cidr
 from weave_cli.net.overlays import choose_ports, list_kernel_ports
-from weave_cli.router_api.report.connections import find_live_connections, is_needed, may_be_blocked
-from weave_cli.router_api.report.host_states import HostState, list_hosts
 from weave_cli.router_api.report.reports import Report
 
 #: The router adapts its rules to a new bridge within these times. iptables-legacy sends no events.
@@ -236,7 +242,7 @@ def _find_directions(report: Report | None) -> set[str] | None:
     if report is None:
         return set()
     hosts = list_hosts(report)
-    if not all(host.is_in_mesh and host.state is not HostState.NOT_RESPONDING for host in hosts):
+    if not all(host.is_in_mesh and host.state is not HostCondition.NOT_RESPONDING for host in hosts):
         return None
     if may_be_blocked(report["Router"]["Connections"]) and any(host.needs_attention for host in hosts):
         return None

@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
+from weave_cli.base.constants import BRIDGE
 from weave_cli.base.escaping import quote_word
 from weave_cli.base.fixes import Fix, advise, allow_traffic, decide
-from weave_cli.base.names import BRIDGE
 from weave_cli.host.firewall.listed_rules import Blocker
 from weave_cli.host.firewall.probe_results import DroppingChain, Port
 from weave_cli.host.firewall.program_names import omit_suffix

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+from weave_cli.base.constants import DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE
 from weave_cli.base.fixes import NO_FIX, Fix
-from weave_cli.base.names import DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE
 from weave_cli.host.firewall.probe_results import BlockedPort, BridgeProbe, Port, PortProbe
 
 UNKNOWN_PEER: Final = "ADDRESS"

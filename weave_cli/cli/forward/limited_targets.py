@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from weave_cli.base.constants import ALL_DRIVERS, DEFAULT_DOMAIN
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import ALL_DRIVERS, DEFAULT_DOMAIN
 from weave_cli.cli.forward.frames import Destination
 from weave_cli.cli.forward.targets import (
     Candidate,
@@ -22,12 +22,12 @@ from weave_cli.cli.forward.targets import (
     is_address,
     look_up,
 )
+from weave_cli.diagnosis.limited_names import LimitedNames, RemoteName
 from weave_cli.engine.api_types import ContainerRow, NetworkRow
 from weave_cli.engine.container_values import SHORT_ID_LENGTH, read_row_name
 from weave_cli.net.addresses import normalize_ip
 from weave_cli.router_api.container_records import Health, list_scoped_names
 from weave_cli.router_api.discovery import ONEOFF_LABEL, SERVICE_LABEL
-from weave_cli.router_api.report.limited_names import LimitedNames, RemoteName
 
 _ID_LENGTH: Final = 64
 _ACTIVE_STATES: Final = ("running", "paused")

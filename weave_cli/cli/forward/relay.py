@@ -43,8 +43,8 @@ from weave_cli.cli.forward.tunnel import LinkClosedError, Tunnel, TunnelLink
 from weave_cli.cli.output.console import BUG_HINT, describe_bug, print_stderr
 from weave_cli.deploy.config.stored_limit import read_only_networks
 from weave_cli.deploy.helper.helper_request import read_request
-from weave_cli.deploy.status import read_report
 from weave_cli.engine import lookup
+from weave_cli.local.status import read_report
 from weave_cli.net.addresses import is_ipv6
 
 _CONNECT_TIMEOUT_S: Final = 5.0

@@ -6,9 +6,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
+from weave_cli.base.constants import ALL_DRIVERS
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import ALL_DRIVERS
 from weave_cli.cli.forward.frames import Destination
 from weave_cli.engine.api_types import ContainerRow, NetworkRow
 from weave_cli.net.addresses import is_in_subnets, is_ipv6, normalize_ip, parse_any_address, parse_any_cidr

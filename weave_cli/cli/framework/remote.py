@@ -9,9 +9,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
+from weave_cli.base.constants import CONTENT_LABEL, PLUGIN_CONTAINER, image_name
 from weave_cli.base.error_codes import Code, ExitStatus, NoticeCode
 from weave_cli.base.errors import DockerError, HostError, WeaveError
-from weave_cli.base.names import CONTENT_LABEL, PLUGIN_CONTAINER, image_name
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings, forwarded_environment
 from weave_cli.cli.framework.location import Needs, RemoteCommand

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
+from weave_cli.base.constants import EXPOSE_OWNER, MESH_PORT, PLUGIN_DRIVERS
 from weave_cli.base.escaping import escape_line, is_plain_word
-from weave_cli.base.names import EXPOSE_OWNER, MESH_PORT, PLUGIN_DRIVERS
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.registry import COMMANDS
 from weave_cli.net.addresses import split_address_specs, split_addresses
@@ -165,8 +165,8 @@ def other_members(settings: Settings) -> Iterator[Suggestion]:
 
 def known_names(settings: Settings) -> Iterator[Suggestion]:
     """Names in weaveDNS, with and without its domain."""
+    from weave_cli.diagnosis.limited_names import read_names
     from weave_cli.router_api.report.dns import list_live_names
-    from weave_cli.router_api.report.limited_names import read_names
 
     if (dns := read_names(_report(settings))) is None:
         return

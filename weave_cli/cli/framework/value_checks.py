@@ -11,8 +11,9 @@ from typing import Final
 
 import click
 
+from weave_cli.base.constants import MAX_DNS_NAME_LENGTH
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import MAX_DNS_NAME_LENGTH, check_dns_name
+from weave_cli.net.dns_names import check_dns_name
 
 #: The limit in characters, unless the option's metavar has its own. It is that of a path.
 _MAX_LENGTH: Final = 4096

@@ -17,8 +17,8 @@ from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.framework.output_options import get_output, print_dry_run
 from weave_cli.cli.members.sole_services import report_sole_services
 from weave_cli.cli.output.console import format_list
-from weave_cli.deploy.router_call import call_router
-from weave_cli.deploy.status import read_report
+from weave_cli.local.router_call import call_router
+from weave_cli.local.status import read_report
 from weave_cli.net.join_advice import TAKE_BACK
 from weave_cli.net.only_networks import format_option
 from weave_cli.router_api import members

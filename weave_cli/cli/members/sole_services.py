@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from weave_cli.cli.framework.output_options import get_output
-from weave_cli.router_api.report.host_states import list_hosts
+from weave_cli.diagnosis.host_states import list_hosts
+from weave_cli.diagnosis.services import list_services, map_sole_services
 from weave_cli.router_api.report.reports import Report
-from weave_cli.router_api.report.services import list_services, map_sole_services
 
 
 def report_sole_services(report: Report, peers: Collection[str], *, is_dry_run: bool) -> None:

@@ -6,11 +6,11 @@ import os
 import re
 from collections.abc import Iterator, Mapping, Sequence, Set
 
+from weave_cli.base.constants import GUARD_LABEL
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import UsageError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.interrupts import INCOMPLETE, Interrupted, undone_by
-from weave_cli.base.names import GUARD_LABEL
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.place import sections
 from weave_cli.cli.place.change import Change

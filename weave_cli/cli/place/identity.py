@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator, Sequence
 
-from weave_cli.base.names import PROJECT_LABEL
+from weave_cli.base.constants import PROJECT_LABEL
 from weave_cli.cli.doctor.checks.second_copies import list_compose_files
 from weave_cli.cli.place.networks import Network
 from weave_cli.cli.place.project import Project

@@ -8,17 +8,17 @@ from ipaddress import IPv4Network, IPv6Network, ip_network
 from itertools import pairwise
 from typing import Final, NamedTuple
 
+from weave_cli.base.constants import MESH_NETWORK, MTU_OPTION, SHARED_LABEL
 from weave_cli.base.errors import WeaveError
 from weave_cli.base.escaping import quote_argument
-from weave_cli.base.names import MESH_NETWORK, MTU_OPTION, SHARED_LABEL
 from weave_cli.base.settings import Settings
 from weave_cli.cli.commands import network_actions, network_hosts
 from weave_cli.cli.framework.location import Needs, runs_remotely
 from weave_cli.cli.framework.remote import run_remotely_as_json
 from weave_cli.cli.place.compose import Config, ProjectError, list_services
-from weave_cli.deploy.router_call import call_router
 from weave_cli.engine.api_types import NetworkRow
 from weave_cli.engine.docker_network import list_subnets
+from weave_cli.local.router_call import call_router
 from weave_cli.net.network_definition import Definition
 from weave_cli.net.only_networks import NETWORK_NAME, format_option
 from weave_cli.net.reserved_networks import check_new_name

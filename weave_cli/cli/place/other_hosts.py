@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import NamedTuple
 
+from weave_cli.diagnosis.host_states import HostCondition, list_hosts
+from weave_cli.diagnosis.placements import list_superseded, map_nicknames, read_placements
 from weave_cli.router_api.placements import Placement
-from weave_cli.router_api.report.host_states import HostState, list_hosts
-from weave_cli.router_api.report.placements import list_superseded, map_nicknames, read_placements
 from weave_cli.router_api.report.reports import Report
 
 
@@ -31,7 +31,7 @@ class OtherHosts:
         self.absent = {
             host.key: host.label
             for host in hosts
-            if not host.is_in_mesh or host.state is HostState.NOT_RESPONDING
+            if not host.is_in_mesh or host.state is HostCondition.NOT_RESPONDING
         }
         placed = read_placements(report)
         named = {peer: each for peer, host in placed.items() if (each := host.find(project.project))}

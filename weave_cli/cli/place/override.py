@@ -11,7 +11,7 @@ import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from weave_cli.base.names import PLACEMENT_LABEL
+from weave_cli.base.constants import PLACEMENT_LABEL
 from weave_cli.cli.place.compose import Config, ProjectError, count_replicas, list_partners, list_services
 from weave_cli.cli.place.networks import Network, derive_name
 from weave_cli.cli.place.sections import OWN_KEY

@@ -7,8 +7,8 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from weave_cli.attach.dns import get_dns_address
+from weave_cli.base.constants import MESH_NETWORK, NEAREST_LABEL
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import MESH_NETWORK, NEAREST_LABEL
 from weave_cli.base.settings import Settings
 from weave_cli.cli.dns_default.resolver_options import has_ndots
 from weave_cli.cli.dns_default.server_list import choose_fallbacks

@@ -9,7 +9,7 @@ from weave_cli.base.json_values import Json, JsonError
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.framework.location import Needs, runs_remotely
 from weave_cli.cli.framework.remote import run_remotely_as_json
-from weave_cli.deploy.router_call import call_router
+from weave_cli.local.router_call import call_router
 from weave_cli.router_api.placements import (
     Placement,
     format_placement,

@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator, Mapping, Sequence
 
+from weave_cli.base.constants import MESH_NETWORK, PROJECT_LABEL
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import MESH_NETWORK, PROJECT_LABEL
 from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.framework.location import Needs, runs_remotely
 from weave_cli.cli.place.change import Change
@@ -16,11 +16,11 @@ from weave_cli.cli.place.networks import Network, list_networks, read_shared
 from weave_cli.cli.place.other_hosts import OtherHosts
 from weave_cli.cli.place.project import Project
 from weave_cli.cli.place.resolvers import Zone, read_resolver
-from weave_cli.deploy.router_call import call_router
-from weave_cli.deploy.status import read_report
 from weave_cli.engine.connection.client import open_docker
 from weave_cli.engine.container_values import read_labels, read_networks
 from weave_cli.engine.lookup import list_container_rows
+from weave_cli.local.router_call import call_router
+from weave_cli.local.status import read_report
 from weave_cli.net.network_definition import Definition
 from weave_cli.router_api.discovery import ONEOFF_LABEL, SERVICE_LABEL
 from weave_cli.router_api.placements import LocalPlacements, Placement, read_local

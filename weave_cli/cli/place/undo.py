@@ -19,9 +19,9 @@ from weave_cli.cli.place.networks import Network, remove_shared
 from weave_cli.cli.place.results import emit_result
 from weave_cli.cli.place.store import store_placement
 from weave_cli.cli.place.survey import Survey, read_local_settings, read_own_placements
+from weave_cli.diagnosis.placements import read_placements
 from weave_cli.engine.connection.client import open_docker
 from weave_cli.engine.placement_guards import remove_guards
-from weave_cli.router_api.report.placements import read_placements
 
 _HINT: Final = (
     "First move all data to the host that keeps the project. On each other host, run 'docker compose down'"

@@ -10,7 +10,7 @@ from weave_cli.base.password_file import split_passwords
 from weave_cli.cli.framework.session import root_session
 from weave_cli.cli.output.result import Output
 from weave_cli.deploy.config.host_config import HostConfig, read_config
-from weave_cli.deploy.config.recovery import find_config
+from weave_cli.deploy.config.lost_options import find_config
 from weave_cli.deploy.config.values import NAMES, format_values, redact_values
 from weave_cli.deploy.start_advice import FIRST_LAUNCH
 from weave_cli.engine.connection.client import open_docker

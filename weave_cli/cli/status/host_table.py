@@ -14,14 +14,14 @@ from weave_cli.base.fixes import split_fix
 from weave_cli.base.plurals import format_count
 from weave_cli.cli.output.rendering import make_table, measure, render, styled
 from weave_cli.cli.output.wrapping import wrap_prose
-from weave_cli.router_api.report.connections import LIVE_STATES, find_failure, find_peer, is_self
-from weave_cli.router_api.report.encryption import describe_encryption, describe_old_password
-from weave_cli.router_api.report.host_states import Host, HostState, list_hosts
+from weave_cli.diagnosis.connections import LIVE_STATES, find_failure, find_peer, is_self
+from weave_cli.diagnosis.encryption import describe_encryption, describe_old_password
+from weave_cli.diagnosis.host_states import Host, HostCondition, list_hosts
+from weave_cli.diagnosis.services import UNREACHABLE, describe_losses, list_services
+from weave_cli.diagnosis.summary import describe_versions, list_notes, reach_verdict
 from weave_cli.router_api.report.mesh import ROUND_TRIP, LocalConnection
 from weave_cli.router_api.report.networks import describe_with_decision, merge_problems
 from weave_cli.router_api.report.reports import Report
-from weave_cli.router_api.report.services import UNREACHABLE, describe_losses, list_services
-from weave_cli.router_api.report.summary import describe_versions, list_notes, reach_verdict
 
 #: Up to this many healthy hosts get a line each.
 _MAX_HEALTHY_ROWS: Final = 4
@@ -56,8 +56,8 @@ def draw_hosts(
     for problem in (*verdict.problems, *map(describe_with_decision, networks[:_MAX_PROBLEMS])):
         text, fix = split_fix(problem)
         yield from wrap_prose(escape_line(text), width, fix)
-    healthy = [host for host in hosts if host.state is HostState.OK]
-    unhealthy = [host for host in hosts if host.state is not HostState.OK]
+    healthy = [host for host in hosts if host.state is HostCondition.OK]
+    unhealthy = [host for host in hosts if host.state is not HostCondition.OK]
     listed = unhealthy[:_MAX_PROBLEMS] + (healthy if len(healthy) <= _MAX_HEALTHY_ROWS else [])
     if listed:
         yield from _table(
@@ -100,14 +100,16 @@ def _draw_remark(label: str, text: str, width: int) -> Iterable[str]:
 
 def draw_connections(report: Report, *, width: int, colour: bool = False) -> Iterator[str]:
     hosts = list_hosts(report)
-    silent = {host.key: host for host in hosts if host.state is HostState.NOT_RESPONDING or host.is_silent}
+    silent = {
+        host.key: host for host in hosts if host.state is HostCondition.NOT_RESPONDING or host.is_silent
+    }
     rows = [("   ADDRESS", "STATE", "SINCE", "")]
     for connection in report["Router"]["Connections"]:
         state = connection["State"]
         seconds = connection.get("Seconds")
         peer = find_peer(connection) if state == "established" else None
         if peer and peer["Name"] in silent:
-            state = HostState.NOT_RESPONDING
+            state = HostCondition.NOT_RESPONDING
             seconds = silent[peer["Name"]].seconds
         elif is_self(connection):
             state = "this host"

@@ -6,20 +6,22 @@ from collections import Counter
 from collections.abc import Callable, Container, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
+from weave_cli.base.constants import MESH_NETWORK, SWARM_DRIVER
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import RouterError
-from weave_cli.base.names import MESH_NETWORK, SWARM_DRIVER
 from weave_cli.base.settings import Settings
 from weave_cli.cli.output.result import Data, Output
 from weave_cli.cli.status.service_table import services_as_data
-from weave_cli.deploy.status import DaemonStatus, read_daemon_status, read_report
+from weave_cli.diagnosis.host_states import list_hosts
+from weave_cli.diagnosis.limited_names import read_names
+from weave_cli.diagnosis.services import UNREACHABLE, assess_addresses, describe_losses, find_unreachable
+from weave_cli.diagnosis.summary import reach_verdict
+from weave_cli.local.status import DaemonStatus, read_daemon_status, read_report
 from weave_cli.router_api.container_records import Health
 from weave_cli.router_api.report.dns import Dns, DnsContainer, list_live_names
 from weave_cli.router_api.report.exposures import ExposureStatus
-from weave_cli.router_api.report.host_states import list_hosts
 from weave_cli.router_api.report.ipam import Ipam, find_ring_state, list_owners
 from weave_cli.router_api.report.leaks import Leaks
-from weave_cli.router_api.report.limited_names import read_names
 from weave_cli.router_api.report.mesh import CONNECTION_STATES, Peer, PeerConnection
 from weave_cli.router_api.report.networks import (
     ASK_DOCTOR,
@@ -29,13 +31,6 @@ from weave_cli.router_api.report.networks import (
     merge_problems,
 )
 from weave_cli.router_api.report.reports import Report, Storage
-from weave_cli.router_api.report.services import (
-    UNREACHABLE,
-    assess_addresses,
-    describe_losses,
-    find_unreachable,
-)
-from weave_cli.router_api.report.summary import reach_verdict
 from weave_cli.router_api.responses import NoAllocatorError, NoDnsError
 from weave_cli.router_api.sync import STATUS_TIMEOUT_S
 

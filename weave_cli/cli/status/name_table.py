@@ -7,11 +7,11 @@ from typing import Final
 from rich.text import Text
 
 from weave_cli.cli.output.rendering import make_long_table, render, styled
+from weave_cli.diagnosis.host_states import list_hosts
+from weave_cli.diagnosis.limited_names import describe_name_limit, read_names
+from weave_cli.diagnosis.services import UNREACHABLE, assess_addresses, find_unreachable
 from weave_cli.router_api.container_records import Health
-from weave_cli.router_api.report.host_states import list_hosts
-from weave_cli.router_api.report.limited_names import describe_name_limit, read_names
 from weave_cli.router_api.report.reports import Report
-from weave_cli.router_api.report.services import UNREACHABLE, assess_addresses, find_unreachable
 from weave_cli.router_api.responses import NoDnsError
 
 #: The names are last, because one container may have many.

@@ -13,20 +13,20 @@ from contextlib import suppress
 from functools import cache, partial
 from typing import Final, NamedTuple
 
+from weave_cli.base.constants import SWARM_DRIVER
 from weave_cli.base.daemon_changes import CHANGE_IN_PROGRESS, is_change_in_progress
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import RouterError, WeaveError
 from weave_cli.base.escaping import join_words
 from weave_cli.base.fixes import Message, split_fix
 from weave_cli.base.host_port import join_host_port, parse_listener
-from weave_cli.base.names import SWARM_DRIVER
 from weave_cli.base.settings import Settings, has_desktop, read_settings
 from weave_cli.cli.framework.location import Needs, find_remote_host, runs_remotely
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.output.console import paint, print_stderr, print_wrapped, show, show_raw, write_file
 from weave_cli.cli.output.result import Output
-from weave_cli.deploy.router_call import call_router
-from weave_cli.deploy.status import read_daemon_status, read_report
+from weave_cli.local.router_call import call_router
+from weave_cli.local.status import read_daemon_status, read_report
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 from weave_cli.router_api.network_calls import list_networks
 from weave_cli.router_api.responses import NoAllocatorError, NoDnsError
@@ -213,7 +213,7 @@ def open_web_page(settings: Settings) -> None:
 
 def _warn_about_firewall(settings: Settings, output: Output) -> None:
     """If a connection is missing or slow, warn if this host's firewall is the cause."""
-    from weave_cli.router_api.report.connections import may_be_blocked
+    from weave_cli.diagnosis.connections import may_be_blocked
 
     with suppress(WeaveError):  # already reported
         report = read_report(settings, STATUS_TIMEOUT_S)

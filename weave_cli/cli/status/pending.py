@@ -5,7 +5,6 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.attach.smaller_mtus import find_smaller_mtus
 from weave_cli.base.errors import RouterError, WeaveError
 from weave_cli.base.fixes import Message
 from weave_cli.base.secret_files import DamagedFileError
@@ -18,6 +17,7 @@ from weave_cli.deploy.plugin_sockets import is_swarm_plugin_listening
 from weave_cli.deploy.systemd import services
 from weave_cli.engine.connection.client import docker_api, open_docker
 from weave_cli.lifecycle.pending import read_pending
+from weave_cli.local.smaller_mtus import find_smaller_mtus
 from weave_cli.router_api.container_calls import list_discovery
 from weave_cli.router_api.sync import RouterClient
 

@@ -6,9 +6,9 @@ import sys
 from typing import Any
 
 from weave_cli.cli.output.console import has_colour
-from weave_cli.router_api.report.host_states import list_hosts
+from weave_cli.diagnosis.host_states import list_hosts
+from weave_cli.diagnosis.services import Service, list_services
 from weave_cli.router_api.report.reports import Report
-from weave_cli.router_api.report.services import Service, list_services
 from weave_cli.router_api.responses import NoDnsError
 
 

@@ -12,10 +12,10 @@ from enum import Enum
 from itertools import combinations
 
 from weave_cli.base.durations import describe_duration
-from weave_cli.router_api.report.connections import find_live_connections, is_encrypted
-from weave_cli.router_api.report.host_states import Host, HostState, list_hosts, natural_key
+from weave_cli.diagnosis.connections import find_live_connections, is_encrypted
+from weave_cli.diagnosis.host_states import Host, HostCondition, list_hosts, natural_key
+from weave_cli.diagnosis.mesh_lines import MeshLines, choose_lines
 from weave_cli.router_api.report.mesh import ROUND_TRIP, LocalConnection
-from weave_cli.router_api.report.mesh_lines import MeshLines, choose_lines
 from weave_cli.router_api.report.reports import Report
 
 
@@ -203,7 +203,7 @@ def _list_missing(hosts: Iterable[Host]) -> Iterable[MissingPeer]:
             continue
         parts = [host.reason or host.state]
         if host.seconds is not None and host.has_problem:
-            state = "gone: not reachable" if host.state is HostState.GONE else "not reachable"
+            state = "gone: not reachable" if host.state is HostCondition.GONE else "not reachable"
             parts = [f"{state} for {describe_duration(host.seconds)}: {host.reason}"]
         if host.owned:
             parts.append(f"owns {host.owned} addresses")

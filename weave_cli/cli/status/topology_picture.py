@@ -18,7 +18,7 @@ from weave_cli.base.plurals import format_count
 from weave_cli.cli.status.topology import LinkState, Node, Topology
 from weave_cli.cli.status.topology_layout import Point, place_nodes
 from weave_cli.cli.status.topology_text import clean, describe_link, describe_round_trip, label_nodes
-from weave_cli.router_api.report.host_states import HostState
+from weave_cli.diagnosis.host_states import HostCondition
 
 #: With more links from this host, their labels would overlap.
 _MAX_LABELS: Final = 14
@@ -121,7 +121,7 @@ def _is_mixed(topology: Topology) -> bool:
 def _with_absent_hosts(topology: Topology) -> Topology:
     """Add nodes for hosts that are not in the mesh, and mark those and silent hosts as unreachable."""
     hosts = topology.hosts.values()
-    silent = {host.key for host in hosts if host.state is HostState.NOT_RESPONDING}
+    silent = {host.key for host in hosts if host.state is HostCondition.NOT_RESPONDING}
     members = (replace(node, hops=None) if node.name in silent else node for node in topology.nodes)
     absent = (
         Node(name=host.key, nickname=host.label, hops=None, via=None) for host in hosts if not host.is_in_mesh
@@ -144,8 +144,8 @@ def _draw_labels(topology: Topology, points: Mapping[str, Point]) -> Iterator[st
         parts = [describe_round_trip(link)] if describe_round_trip(link) else []
         if link.is_encrypted or (is_mixed and link.state is LinkState.ESTABLISHED):
             parts.append("encrypted" if link.is_encrypted else "not encrypted")
-        if topology.hosts[link.ends[1]].state is HostState.NOT_RESPONDING:
-            parts = [HostState.NOT_RESPONDING]
+        if topology.hosts[link.ends[1]].state is HostCondition.NOT_RESPONDING:
+            parts = [HostCondition.NOT_RESPONDING]
         if parts:
             (x1, y1), (x2, y2) = (points[end] for end in link.ends)
             # Closer to the other end, because the space around this host's node is crowded.

@@ -21,7 +21,7 @@ from rich.tree import Tree
 from weave_cli.base.durations import describe_duration, format_milliseconds
 from weave_cli.cli.output.rendering import make_table, render, styled
 from weave_cli.cli.status.topology import HostLink, LinkState, Node, Topology, missing_links
-from weave_cli.router_api.report.host_states import HostState, natural_key
+from weave_cli.diagnosis.host_states import HostCondition, natural_key
 
 #: Larger sets of neighbors with similar links are shown as a group.
 _MAX_UNGROUPED: Final = 8
@@ -97,7 +97,7 @@ class _Drawing:
         self._silent = {
             key: host
             for key, host in topology.hosts.items()
-            if host.is_in_mesh and (host.state is HostState.NOT_RESPONDING or host.is_silent)
+            if host.is_in_mesh and (host.state is HostCondition.NOT_RESPONDING or host.is_silent)
         }
         self._kind_width = max((len(self._describe(link)) for link in self._own_links.values()), default=0)
         self._relayed: dict[str, list[Node]] = {}
@@ -189,7 +189,7 @@ class _Drawing:
 
     def _describe(self, link: HostLink) -> str:
         is_silent = link.ends[1] in self._silent
-        return HostState.NOT_RESPONDING if is_silent else describe_link(link, is_mixed=self._is_mixed)
+        return HostCondition.NOT_RESPONDING if is_silent else describe_link(link, is_mixed=self._is_mixed)
 
     def _is_fine(self, link: HostLink) -> bool:
         return link.state is LinkState.ESTABLISHED and not any(self._remarks(link))

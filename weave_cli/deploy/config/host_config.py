@@ -15,10 +15,10 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
+from weave_cli.base.constants import CONFIG_DIRECTORY
 from weave_cli.base.errors import StoreError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.json_values import Json
-from weave_cli.base.names import CONFIG_DIRECTORY
 from weave_cli.base.password_file import split_passwords
 from weave_cli.base.secret_files import DamagedFileError, read_secret_file, write_secret_file
 from weave_cli.base.settings import Settings

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar
 
-from weave_cli.base.names import MESH_NETWORK, PLUGIN_CONTAINER, PROXY_CONTAINER
+from weave_cli.base.constants import MESH_NETWORK, PLUGIN_CONTAINER, PROXY_CONTAINER
 from weave_cli.base.settings import Settings
 from weave_cli.deploy.config import flags
 from weave_cli.deploy.config.flags import DECLARED, DECLARED_OPTIONS, Flag

@@ -5,10 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Final, Literal
 
-from weave_cli.base.errors import UsageError
-from weave_cli.base.escaping import join_words
-from weave_cli.base.json_values import Json
-from weave_cli.base.names import (
+from weave_cli.base.constants import (
     DEFAULT_DOMAIN,
     DEFAULT_RANGE,
     DOCKER_BRIDGE,
@@ -17,6 +14,9 @@ from weave_cli.base.names import (
     PROXY_SOCKET,
     ROUTER_CONTAINER,
 )
+from weave_cli.base.errors import UsageError
+from weave_cli.base.escaping import join_words
+from weave_cli.base.json_values import Json
 from weave_cli.base.settings import Settings
 from weave_cli.deploy.config import flags
 from weave_cli.deploy.config.extra_options import redact_extra_options, resolve_variables

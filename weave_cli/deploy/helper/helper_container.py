@@ -20,10 +20,10 @@ from typing import Any, Final
 import requests
 from docker import APIClient
 
+from weave_cli.base.constants import PLUGIN_SOCKET_DIRECTORY, SYSCTL_NET_MOUNT
 from weave_cli.base.control_socket import ROUTER_DIRECTORY
 from weave_cli.base.errors import DockerError
 from weave_cli.base.interrupts import undone_by, uninterruptible
-from weave_cli.base.names import PLUGIN_SOCKET_DIRECTORY, SYSCTL_NET_MOUNT
 from weave_cli.base.settings import Settings
 from weave_cli.deploy.config.extra_options import add_to_host_config, parse_extra_options
 from weave_cli.deploy.helper.helper_request import HelperRequest, pack_request

@@ -8,8 +8,8 @@ from contextlib import suppress
 
 from docker.types import LogConfig
 
+from weave_cli.base.constants import COMPONENT_LABEL, image_name
 from weave_cli.base.errors import DockerError
-from weave_cli.base.names import COMPONENT_LABEL, image_name
 from weave_cli.deploy.own_containers import PROBE_PREFIX, make_labels, remove_container, start_container
 from weave_cli.deploy.specs import Mount
 from weave_cli.engine.connection.client import Docker, docker_errors

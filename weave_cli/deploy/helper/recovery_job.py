@@ -11,7 +11,7 @@ import os
 from collections.abc import Iterator
 from typing import Final
 
-from weave_cli.base.names import image_name
+from weave_cli.base.constants import image_name
 from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.base.settings import Settings
 from weave_cli.deploy import own_containers

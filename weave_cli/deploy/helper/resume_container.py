@@ -19,7 +19,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
-from weave_cli.base.names import COMPONENT_LABEL
+from weave_cli.base.constants import COMPONENT_LABEL
 from weave_cli.base.settings import HOST_ROOT, Settings
 from weave_cli.deploy.container_copies import ContainerCopy, create_from_config, read_file
 from weave_cli.deploy.helper.helper_container import make_container_config

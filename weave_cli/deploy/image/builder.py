@@ -11,9 +11,9 @@ from typing import Literal
 from docker.errors import APIError, ImageNotFound
 from docker.models.images import Image
 
+from weave_cli.base.constants import CONTENT_LABEL, IMAGE_REPOSITORY, image_name
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import DockerError
-from weave_cli.base.names import CONTENT_LABEL, IMAGE_REPOSITORY, image_name
 from weave_cli.base.reporter import Reporter
 from weave_cli.deploy.image.collect import FileTree, collect_tree
 from weave_cli.deploy.image.recipe import (

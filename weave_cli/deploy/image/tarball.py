@@ -11,10 +11,10 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
+from weave_cli.base.constants import IPTABLES_LOCK, STATE_DIRECTORY, SYSCTL_NET_MOUNT
 from weave_cli.base.control_socket import ROUTER_DIRECTORY, RUN_DIRECTORY
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import IPTABLES_LOCK, STATE_DIRECTORY, SYSCTL_NET_MOUNT
 from weave_cli.deploy.image.collect import FileTree
 from weave_cli.deploy.image.elf import trim_elf
 from weave_cli.deploy.tar_streams import add_member, drain

@@ -13,8 +13,7 @@ import sys
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, Final
 
-from weave_cli.base.control_socket import ROUTER_DIRECTORY, control_socket
-from weave_cli.base.names import (
+from weave_cli.base.constants import (
     DISCOVERY_DIRECTORY,
     GLOBAL_DRIVER,
     IPTABLES_LOCK,
@@ -24,6 +23,7 @@ from weave_cli.base.names import (
     TUN_CONTROL,
     VIRTUAL_DEVICES,
 )
+from weave_cli.base.control_socket import ROUTER_DIRECTORY, control_socket
 from weave_cli.base.settings import RESTARTED
 from weave_cli.daemon.plugin_options import CONTAINERS_OPTION
 from weave_cli.host.system.discovery_directory import SETTINGS_DIRECTORY

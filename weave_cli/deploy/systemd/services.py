@@ -14,10 +14,10 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli import __version__
+from weave_cli.base.constants import PLUGIN_CONTAINER, PROXY_CONTAINER
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host
-from weave_cli.base.names import PLUGIN_CONTAINER, PROXY_CONTAINER
 from weave_cli.base.secret_files import write_private_file
 from weave_cli.base.settings import host_root
 from weave_cli.deploy.systemd.service_units import (

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple, Protocol, TypeVar
 
-from weave_cli.base.names import PROJECT_LABEL
+from weave_cli.base.constants import PROJECT_LABEL
 from weave_cli.engine.api_types import ContainerDetails
 
 

@@ -17,7 +17,7 @@ from urllib.parse import quote
 
 from docker.errors import NotFound
 
-from weave_cli.base.names import (
+from weave_cli.base.constants import (
     ABSENCE_FILE,
     ALL_DRIVERS,
     GLOBAL_DRIVER,
@@ -25,7 +25,7 @@ from weave_cli.base.names import (
     PLUGIN_SOCKET_DIRECTORY,
     SWARM_SOCKET,
 )
-from weave_cli.engine.api_types import ContainerDetails, ContainerRow, HostConfig
+from weave_cli.engine.api_types import ContainerDetails, ContainerHostConfig, ContainerRow
 from weave_cli.engine.connection.client import Docker, docker_errors
 from weave_cli.engine.container_values import has_restart_policy, read_endpoints, read_networks
 from weave_cli.engine.lookup import inspect_container, inspect_rows, list_container_rows
@@ -203,7 +203,7 @@ def take_fingerprint(details: ContainerDetails) -> str:
     return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 
-def _list_needed(host_config: HostConfig) -> Iterator[str]:
+def _list_needed(host_config: ContainerHostConfig) -> Iterator[str]:
     """Only these modes, as `container:X`, and links make a start depend on another container."""
     for mode in (host_config.get("NetworkMode"), host_config.get("PidMode"), host_config.get("IpcMode")):
         kind, _, owner = (mode or "").partition(":")

@@ -12,8 +12,8 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Final, NamedTuple
 
+from weave_cli.base.constants import BRIDGE
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import BRIDGE
 from weave_cli.host.devices.container_links import read_container_addresses
 from weave_cli.host.devices.port_mtus import find_port_network
 from weave_cli.host.netlink.endpoint_requests import set_alias

@@ -6,9 +6,9 @@ import socket
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 
+from weave_cli.base.constants import BRIDGE
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import START_HINT, HostError
-from weave_cli.base.names import BRIDGE
 from weave_cli.host.devices.arp import announce
 from weave_cli.host.devices.port_mtus import MTU_ALIAS
 from weave_cli.host.netlink.links import (

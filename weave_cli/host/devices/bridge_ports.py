@@ -18,9 +18,9 @@ from contextlib import AbstractContextManager, suppress
 from functools import partial
 from typing import Final
 
+from weave_cli.base.constants import BRIDGE, TUNNEL_DEVICE
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import BRIDGE, TUNNEL_DEVICE
 from weave_cli.base.settings import MIN_KERNEL_VERSION
 from weave_cli.host.devices.bridge import get_bridge
 from weave_cli.host.devices.port_guard import ISOLATED, guard_port, has_flag

@@ -20,7 +20,7 @@ from collections.abc import Collection, Iterable, Mapping
 from contextlib import AbstractContextManager, suppress
 from typing import Final, Literal, NamedTuple
 
-from weave_cli.base.names import VXLAN_DEVICE
+from weave_cli.base.constants import VXLAN_DEVICE
 from weave_cli.host.netlink.endpoint_requests import PortOption, set_port
 from weave_cli.host.netlink.ip_sockets import pack_ip, unpack_ip
 from weave_cli.host.netlink.links import Link, find_link, get_link, kernel_error, kernel_errors, pack_mac

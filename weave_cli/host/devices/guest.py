@@ -12,7 +12,13 @@ from contextlib import suppress
 from typing import Final
 
 from weave_cli.base.clock import poll
-from weave_cli.base.names import GUEST_LINK, GUEST_LINK_PREFIX, HOST_LINK_PREFIX, READY_SYSCTL, make_local_mac
+from weave_cli.base.constants import (
+    GUEST_LINK,
+    GUEST_LINK_PREFIX,
+    HOST_LINK_PREFIX,
+    READY_SYSCTL,
+    make_local_mac,
+)
 from weave_cli.host.devices.arp import announce
 from weave_cli.host.devices.bindings import list_bindings, parse_alias, record_bindings
 from weave_cli.host.devices.port_guard import HAIRPIN

@@ -21,7 +21,7 @@ from collections.abc import Mapping
 from functools import cache
 from typing import Final
 
-from weave_cli.base.names import DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE
+from weave_cli.base.constants import DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE
 from weave_cli.host.devices.bindings import parse_alias
 from weave_cli.host.devices.gateway_filters import bind_port, release_port
 from weave_cli.host.devices.port_filter import add_filter

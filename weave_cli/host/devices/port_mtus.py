@@ -6,8 +6,8 @@ import socket
 from contextlib import suppress
 from typing import Final
 
+from weave_cli.base.constants import BRIDGE, HOST_LINK_PREFIX
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import BRIDGE, HOST_LINK_PREFIX
 from weave_cli.host.netlink.links import Link, dump_links, get_link
 from weave_cli.net.networks import Network, find_network
 

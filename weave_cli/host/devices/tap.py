@@ -15,9 +15,9 @@ from pathlib import Path
 from typing import Final
 
 from weave_cli.base.clock import poll
+from weave_cli.base.constants import BRIDGE, TAP_DEVICE, TUN_CONTROL
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import BRIDGE, TAP_DEVICE, TUN_CONTROL
 from weave_cli.host.devices.bridge import get_bridge
 from weave_cli.host.devices.bridge_ports import isolate_port
 from weave_cli.host.netlink.links import NEEDS_ROOT, Link, find_link, set_link

@@ -19,7 +19,7 @@ import re
 from pathlib import Path
 from typing import Final
 
-from weave_cli.base.names import TUNNEL_DEVICE, VIRTUAL_DEVICES, VIRTUAL_DEVICES_MOUNT
+from weave_cli.base.constants import TUNNEL_DEVICE, VIRTUAL_DEVICES, VIRTUAL_DEVICES_MOUNT
 
 log = logging.getLogger(__name__)
 

@@ -12,7 +12,7 @@ import socket
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
-from weave_cli.base.names import TUNNEL_DEVICE
+from weave_cli.base.constants import TUNNEL_DEVICE
 from weave_cli.host.devices.wireguard import TUNNEL_TABLE
 from weave_cli.host.netlink.iproute import call_iproute, dump
 from weave_cli.host.netlink.links import kernel_errors

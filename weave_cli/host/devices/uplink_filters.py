@@ -12,9 +12,9 @@ from collections.abc import Sequence
 from socket import IPPROTO_UDP
 from typing import Final
 
+from weave_cli.base.constants import TUNNEL_DEVICE
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import TUNNEL_DEVICE
 from weave_cli.host.devices.frame_fields import (
     ARP_SENDER_ADDRESS,
     DESTINATION_MAC,

@@ -7,9 +7,9 @@ import socket
 from functools import partial
 from typing import Final, NamedTuple
 
+from weave_cli.base.constants import BRIDGE, GUEST_LINK, TAP_DEVICE, make_local_mac
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import BRIDGE, GUEST_LINK, TAP_DEVICE, make_local_mac
 from weave_cli.host.devices.bridge import bridge_not_found
 from weave_cli.host.devices.port_guard import guard_foreign_port, guard_port
 from weave_cli.host.devices.port_mtus import read_network_mtu

@@ -20,9 +20,9 @@ import errno
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from weave_cli.base.constants import VXLAN_DEVICE
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import VXLAN_DEVICE
 from weave_cli.host.devices.bridge import get_bridge
 from weave_cli.host.devices.bridge_ports import isolate_port
 from weave_cli.host.devices.fdb import block_link_local

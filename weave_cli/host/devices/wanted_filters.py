@@ -10,7 +10,7 @@ from collections.abc import Collection, Container, Iterator, Mapping, Sequence
 from enum import Enum
 from typing import NamedTuple
 
-from weave_cli.base.names import TUNNEL_DEVICE, host_link
+from weave_cli.base.constants import TUNNEL_DEVICE, host_link
 from weave_cli.host.devices.bindings import parse_alias
 from weave_cli.host.devices.container_links import is_index_present
 from weave_cli.host.devices.exposure_link import EXPOSED_BRIDGE_FILTERS, FROM_HOST, TO_HOST, ExposureLink

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from weave_cli.base.names import (
+from weave_cli.base.constants import (
     BRIDGE_VETH_PEER_PREFIX,
     BRIDGE_VETH_PREFIX,
     DOCKER_GATEWAY_BRIDGE,

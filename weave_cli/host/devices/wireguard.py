@@ -15,9 +15,9 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
+from weave_cli.base.constants import MESH_PORT, TUNNEL_DEVICE
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import MESH_PORT, TUNNEL_DEVICE
 from weave_cli.host.devices.tunnel_gro import ensure_flush_timeout
 from weave_cli.host.netlink.interfaces import disable_transmit_offloads
 from weave_cli.host.netlink.iproute import call_iproute, dump, open_pyroute2

@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from weave_cli.base.names import DNS_PORT, SPARE_DNS_PORT
+from weave_cli.base.constants import DNS_PORT, SPARE_DNS_PORT
 from weave_cli.host.firewall.nftables import NETLINK_NETFILTER
 from weave_cli.host.netlink.netlink_socket import list_objects, read_attributes, request
 from weave_cli.net.addresses import Cidr, Cidr6, parse_any_address

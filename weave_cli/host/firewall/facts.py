@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from weave_cli.base.names import DOCKER_BRIDGE, HTTP_ADDRESS, MESH_PORT
+from weave_cli.base.constants import DOCKER_BRIDGE, HTTP_ADDRESS, MESH_PORT
 from weave_cli.net.addresses import Cidr, Cidr6
 
 

@@ -16,11 +16,11 @@ from typing import Final
 from xml.etree import ElementTree
 
 from weave_cli.base.atomic_files import replace_file, rewrite_file
+from weave_cli.base.constants import BRIDGE, TUNNEL_DEVICE
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host, real_host_path
 from weave_cli.base.host_text import read_host_text
-from weave_cli.base.names import BRIDGE, TUNNEL_DEVICE
 from weave_cli.host.firewall import zone_files
 from weave_cli.host.system import own_files
 from weave_cli.host.system.sysctls import read_sysctl

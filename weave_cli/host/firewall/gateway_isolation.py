@@ -17,10 +17,10 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Final
 
+from weave_cli.base.constants import DOCKER_GATEWAY_BRIDGE
 from weave_cli.base.docker_service import STOP_EFFECT
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError, describe_error
-from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
 from weave_cli.host.firewall.iptables import filters_bridges, has_br_netfilter
 from weave_cli.host.firewall.nftables import (
     DELETE_TABLE,

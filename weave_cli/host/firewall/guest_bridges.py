@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
+from weave_cli.base.constants import DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE
 from weave_cli.base.escaping import quote_word
-from weave_cli.base.names import DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE
 from weave_cli.host.firewall.iptables import find_backend, for_ipv6, list_rules, read_docker_bridges
 from weave_cli.host.firewall.listed_rules import Rule, matches_interface, parse_rules
 from weave_cli.host.firewall.program_names import find_installed_name

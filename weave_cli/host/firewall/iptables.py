@@ -12,10 +12,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from weave_cli.base.constants import find_network_id
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host
-from weave_cli.base.names import find_network_id
 from weave_cli.host.firewall.kernel_modules import MissingModulesError, find_missing_modules
 from weave_cli.host.firewall.listed_rules import split_listing
 from weave_cli.host.firewall.native_rules import (

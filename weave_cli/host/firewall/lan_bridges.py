@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from weave_cli.base.names import BRIDGE
+from weave_cli.base.constants import BRIDGE
 from weave_cli.host.firewall.iptables import find_backend, read_docker_bridges
 from weave_cli.host.netlink.links import list_links
 

@@ -9,8 +9,8 @@ import socket
 from collections.abc import Sequence
 from dataclasses import replace
 
+from weave_cli.base.constants import BRIDGE, BRIDGE_VETH_PREFIX, DOCKER_GATEWAY_BRIDGE
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import BRIDGE, BRIDGE_VETH_PREFIX, DOCKER_GATEWAY_BRIDGE
 from weave_cli.host.firewall.chains import Chain, removable_chains, wanted_chains
 from weave_cli.host.firewall.conntrack import remove_unmasqueraded, remove_unredirected
 from weave_cli.host.firewall.facts import Exposure, FirewallFacts

@@ -15,9 +15,9 @@ from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from typing import Final, NamedTuple
 
+from weave_cli.base.constants import PROBE_LINK_PREFIX
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_text import clean_name
-from weave_cli.base.names import PROBE_LINK_PREFIX
 from weave_cli.host.devices.veth import create_endpoint_veth
 from weave_cli.host.firewall.iptables import LEGACY, NFT, find_backend, for_ipv6, list_rules
 from weave_cli.host.firewall.native_rules import INCOMPATIBLE_MARK, UNKNOWN

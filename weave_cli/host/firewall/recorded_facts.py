@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import replace
 
-from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, SPARE_DNS_PORT, TUNNEL_DEVICE
+from weave_cli.base.constants import DOCKER_GATEWAY_BRIDGE, SPARE_DNS_PORT, TUNNEL_DEVICE
 from weave_cli.host.firewall.facts import FirewallFacts, IsolatedExposure
 from weave_cli.net.addresses import Cidr, Cidr6, parse_any_cidr
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final, NamedTuple
 
+from weave_cli.base.constants import BRIDGE, DNS_PORT, DOCKER_GATEWAY_BRIDGE, SPARE_DNS_PORT
 from weave_cli.base.host_port import split_host_port
-from weave_cli.base.names import BRIDGE, DNS_PORT, DOCKER_GATEWAY_BRIDGE, SPARE_DNS_PORT
 from weave_cli.host.firewall.facts import FirewallFacts, IsolatedExposure
 from weave_cli.net.addresses import Cidr, Cidr6, format_address, is_ipv6
 from weave_cli.net.networks import ADMITTED_MARK

@@ -13,7 +13,7 @@ from array import array
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.base.names import BRIDGE, DOCKER_GATEWAY_BRIDGE
+from weave_cli.base.constants import BRIDGE, DOCKER_GATEWAY_BRIDGE
 from weave_cli.host.netlink.netlink_socket import read_number
 
 # From linux/sockios.h, ethtool.h and if.h.

@@ -17,9 +17,9 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
+from weave_cli.base.constants import GUEST_LINK
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import GUEST_LINK
 from weave_cli.host.netlink.endpoint_requests import PortOption, bring_up, create_address, delete_link
 from weave_cli.host.netlink.iproute import call_iproute
 from weave_cli.host.netlink.netlink_socket import (

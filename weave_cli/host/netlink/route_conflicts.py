@@ -9,9 +9,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from weave_cli.base.constants import BRIDGE
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_text import clean_name
-from weave_cli.base.names import BRIDGE
 from weave_cli.host.netlink.links import find_link, kernel_errors
 from weave_cli.host.netlink.netlink_socket import (
     GETROUTE,

@@ -14,11 +14,11 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from weave_cli.base.constants import VXLAN_DEVICE, host_link
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.escaping import quote_argument
 from weave_cli.base.host_files import on_host, real_host_path
 from weave_cli.base.host_text import read_host_text, read_rows
-from weave_cli.base.names import VXLAN_DEVICE, host_link
 from weave_cli.base.processes import PROC, list_open_files, list_processes, read_name
 from weave_cli.base.reporter import Reporter
 from weave_cli.net.networks import Network

@@ -13,8 +13,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from weave_cli.base.constants import CONFIG_DIRECTORY, DISCOVERY_DIRECTORY
 from weave_cli.base.host_files import on_host
-from weave_cli.base.names import CONFIG_DIRECTORY, DISCOVERY_DIRECTORY
 from weave_cli.base.settings import read_variable
 
 SETTINGS_DIRECTORY: Final = f"{CONFIG_DIRECTORY}/discovery"

@@ -11,9 +11,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from weave_cli.base.constants import HOST_PROC_MOUNT
 from weave_cli.base.host_files import HOST_FILES, follow_links, read_small_file
 from weave_cli.base.json_values import Json
-from weave_cli.base.names import HOST_PROC_MOUNT
 from weave_cli.base.settings import host_root
 from weave_cli.host.system.dockerd import CommandLine, parse_command_line, parse_config
 

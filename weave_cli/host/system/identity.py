@@ -8,8 +8,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+from weave_cli.base.constants import make_local_mac
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import PeerName, make_local_mac, unpack_peer_name
+from weave_cli.base.peer_names import PeerName, unpack_peer_name
 
 #: Relative to the host's root directory, which containers see at `root`.
 MACHINE_ID_PATHS: Final = ("etc/machine-id", "var/lib/dbus/machine-id")

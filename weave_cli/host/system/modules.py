@@ -6,8 +6,8 @@ import os
 import re
 from collections.abc import Sequence
 
+from weave_cli.base.constants import MODULES_FILE
 from weave_cli.base.fixes import MODULE_COST, Fix, advise, decide
-from weave_cli.base.names import MODULES_FILE
 from weave_cli.base.settings import is_older
 
 

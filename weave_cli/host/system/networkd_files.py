@@ -12,9 +12,9 @@ from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from typing import Final
 
+from weave_cli.base.constants import TUNNEL_DEVICE, host_link
 from weave_cli.base.host_files import on_host, real_host_path
 from weave_cli.base.host_text import read_host_text
-from weave_cli.base.names import TUNNEL_DEVICE, host_link
 from weave_cli.net.networks import AUTOMATIC, Network
 
 #: A file hides those of the same name in later directories.

@@ -7,9 +7,9 @@ import socket
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from weave_cli.base.constants import BRIDGE
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_text import read_rows
-from weave_cli.base.names import BRIDGE
 from weave_cli.host.netlink.ip_sockets import IPV6_ADDRESSES, family_of, make_socket_address, read_ip
 from weave_cli.host.netlink.links import dump_addresses, dump_interfaces
 from weave_cli.net.addresses import Cidr6, format_address, format_address6, is_in_subnets

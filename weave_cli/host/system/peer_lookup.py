@@ -15,7 +15,7 @@ from functools import partial
 from typing import Final
 
 from weave_cli.base.clock import read_steady
-from weave_cli.base.names import BRIDGE
+from weave_cli.base.constants import BRIDGE
 from weave_cli.host.netlink.ip_sockets import resolve_host
 from weave_cli.host.system.avahi import is_mdns_name, resolve_with_avahi
 from weave_cli.host.system.own_addresses import is_behind_weave, list_external_ipv4

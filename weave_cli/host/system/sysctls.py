@@ -8,8 +8,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from weave_cli.base.constants import SYSCTL_NET_MOUNT, TUNNEL_DEVICE
 from weave_cli.base.host_text import read_rows
-from weave_cli.base.names import SYSCTL_NET_MOUNT, TUNNEL_DEVICE
 from weave_cli.net.networks import AUTOMATIC, Network
 
 log = logging.getLogger(__name__)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from weave_cli.base.names import TUN_CONTROL
+from weave_cli.base.constants import TUN_CONTROL
 
 PASS_TUN_ADVICE: Final = (
     "This host is a container and cannot load kernel modules. Pass the device in from its own host, and"

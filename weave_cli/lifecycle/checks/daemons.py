@@ -7,9 +7,9 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import Any, Final
 
+from weave_cli.base.constants import DEFAULT_RANGE, PLUGIN_DRIVERS, SWARM_DRIVER
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import DockerError, HostError, UsageError
-from weave_cli.base.names import DEFAULT_RANGE, PLUGIN_DRIVERS, SWARM_DRIVER
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.options import Option

@@ -7,10 +7,10 @@ import platform
 from contextlib import suppress
 
 from weave_cli.attach.route_overlap import find_overlap
+from weave_cli.base.constants import DEFAULT_RANGE, TUN_CONTROL, find_network_id
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host
-from weave_cli.base.names import DEFAULT_RANGE, TUN_CONTROL, find_network_id
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import MIN_KERNEL_VERSION, is_older, read_settings
 from weave_cli.host.devices.tap import is_tun_present

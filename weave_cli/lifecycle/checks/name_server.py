@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 
+from weave_cli.base.constants import DEFAULT_DOMAIN, DNS_PORT
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host, read_small_file
-from weave_cli.base.names import DEFAULT_DOMAIN, DNS_PORT
 from weave_cli.base.plurals import abbreviate
 from weave_cli.engine.api_types import ContainerRow
 from weave_cli.engine.connection.client import Docker

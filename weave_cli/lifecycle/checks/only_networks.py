@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from weave_cli.base.constants import ALL_DRIVERS, MESH_NETWORK, SHARED_KEY_OPTION
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import ALL_DRIVERS, MESH_NETWORK, SHARED_KEY_OPTION
 from weave_cli.engine.attachments import list_attachments, list_driver_networks
 from weave_cli.engine.connection.client import Docker
 from weave_cli.host.devices.bridge import read_exposed

@@ -9,10 +9,10 @@ from contextlib import suppress
 from typing import Final
 from urllib.parse import urlsplit
 
+from weave_cli.base.constants import PROXY_PORT, PROXY_SOCKET
 from weave_cli.base.errors import HostError, UsageError
 from weave_cli.base.host_files import on_host, read_small_file
 from weave_cli.base.host_port import WILDCARDS
-from weave_cli.base.names import PROXY_PORT, PROXY_SOCKET
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings, host_root
 from weave_cli.deploy.config import flags

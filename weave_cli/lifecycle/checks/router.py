@@ -8,10 +8,10 @@ from collections.abc import Sequence
 from typing import Final
 
 from weave_cli.attach.route_overlap import find_overlap
+from weave_cli.base.constants import DEFAULT_RANGE, DNS_PORT
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import HostError, UsageError
 from weave_cli.base.host_port import host_of, parse_host_port
-from weave_cli.base.names import DEFAULT_RANGE, DNS_PORT
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.deploy.config import flags

@@ -14,17 +14,12 @@ from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import RouterError, WeaveError
 from weave_cli.base.escaping import quote_argument
-from weave_cli.base.names import format_peer_name
+from weave_cli.base.peer_names import format_peer_name
 from weave_cli.base.reporter import Reporter
+from weave_cli.diagnosis.connections import find_failure, find_live_connections, find_peer, find_refusal
 from weave_cli.host.system.identity import derive_peer_name
 from weave_cli.lifecycle.membership.join import NO_UDP, advise_on_open_ports, find_missing, resolve
 from weave_cli.net.join_advice import RESET_COST, advise_on_joining, advise_on_token
-from weave_cli.router_api.report.connections import (
-    find_failure,
-    find_live_connections,
-    find_peer,
-    find_refusal,
-)
 from weave_cli.router_api.sync import RouterClient
 
 if TYPE_CHECKING:

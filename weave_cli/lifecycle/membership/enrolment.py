@@ -25,8 +25,8 @@ from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import StoreError, UsageError, WeaveError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.host_port import host_of
-from weave_cli.base.names import format_peer_name, parse_peer_name
 from weave_cli.base.password_file import split_passwords
+from weave_cli.base.peer_names import format_peer_name, parse_peer_name
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.secret_files import (
     MEMBERS_FILE,

@@ -9,19 +9,19 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from weave_cli.base.clock import read_steady
+from weave_cli.base.constants import DEFAULT_RANGE, MESH_PORT
 from weave_cli.base.durations import format_duration
 from weave_cli.base.error_codes import Code, ExitStatus
 from weave_cli.base.errors import RouterError
 from weave_cli.base.host_port import split_host_port
-from weave_cli.base.names import DEFAULT_RANGE, MESH_PORT
 from weave_cli.base.plurals import format_count
 from weave_cli.base.reporter import Reporter
+from weave_cli.diagnosis.connections import is_needed, is_self
 from weave_cli.host.system.own_addresses import find_default_source, list_external_addresses
 from weave_cli.host.system.peer_lookup import resolve_peer
 from weave_cli.lifecycle.membership.overlay_warning import warn_without_overlay
 from weave_cli.net.only_networks import format_option
 from weave_cli.net.private_addresses import is_private
-from weave_cli.router_api.report.connections import is_needed, is_self
 from weave_cli.router_api.report.ipam import Ipam
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.sync import RouterClient

@@ -20,6 +20,8 @@ from weave_cli.base.host_files import on_host
 from weave_cli.base.host_port import host_of, parse_host_port
 from weave_cli.base.secret_files import read_secret_file, write_secret_file
 from weave_cli.deploy.config.stored_limit import read_only_networks
+from weave_cli.diagnosis.advice import describe_skew
+from weave_cli.diagnosis.decisions import advise_on_clock
 from weave_cli.lifecycle.membership.join import advise_on_open_ports
 from weave_cli.lifecycle.membership.join_listener import JoinListener
 from weave_cli.net.host_keys import SEED_SIZE, HostKey
@@ -34,8 +36,6 @@ from weave_cli.net.join_messages import (
     seal_request,
 )
 from weave_cli.net.join_token import JOIN_HEADER, Dial, Token
-from weave_cli.router_api.report.advice import describe_skew
-from weave_cli.router_api.report.decisions import advise_on_clock
 
 _CONNECT_TIMEOUT_S: Final = 3.0
 _RESPONSE_TIMEOUT_S: Final = 15.0

@@ -13,7 +13,7 @@ from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError
 from weave_cli.base.host_port import host_of
 from weave_cli.base.reporter import Reporter
-from weave_cli.router_api.report.connections import find_live_connections
+from weave_cli.diagnosis.connections import find_live_connections
 from weave_cli.router_api.report.mesh import LocalConnection, Router
 from weave_cli.router_api.sync import RouterClient
 

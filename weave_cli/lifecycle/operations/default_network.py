@@ -7,10 +7,10 @@ from typing import Final
 from weave_cli.attach.bridge import warn_about_ipv6_filter
 from weave_cli.base.busy_containers import collect_busy
 from weave_cli.base.clock import poll
+from weave_cli.base.constants import MESH_DRIVER, MULTICAST_OPTION
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.escaping import quote_word
 from weave_cli.base.fixes import Message, decide
-from weave_cli.base.names import MESH_DRIVER, MULTICAST_OPTION
 from weave_cli.base.reporter import Reporter
 from weave_cli.deploy.config import flags
 from weave_cli.deploy.host_state import NetworkSpec, describe_network

@@ -7,12 +7,12 @@ from contextlib import suppress
 from datetime import timedelta
 from typing import Final, NamedTuple
 
+from weave_cli.base.constants import DOCKER_GATEWAY_BRIDGE, LABEL
 from weave_cli.base.docker_service import advise_on_docker_restart, find_docker_service
 from weave_cli.base.errors import DockerError, HostError
 from weave_cli.base.escaping import join_words
 from weave_cli.base.fixes import NO_FIX, Fix, Message, advise, decide
 from weave_cli.base.interrupts import uninterruptible
-from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE, LABEL
 from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import is_older

@@ -5,8 +5,8 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import replace
 
+from weave_cli.base.constants import CONFIG_DIRECTORY, DEFAULT_RANGE, WAIT_VOLUME
 from weave_cli.base.errors import StoreError
-from weave_cli.base.names import CONFIG_DIRECTORY, DEFAULT_RANGE, WAIT_VOLUME
 from weave_cli.deploy import own_containers, state_files, volumes
 from weave_cli.deploy.config.host_config import HostConfig, write_config
 from weave_cli.deploy.helper import recovery_job

@@ -10,12 +10,12 @@ from dataclasses import replace
 from typing import Final
 
 from weave_cli.base.clock import read_steady
+from weave_cli.base.constants import NETWORK_TASK, OPTIONS_LABEL, PLUGIN_STATE
 from weave_cli.base.directories import make_directory
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import DockerError, HostError, RouterError, WeaveError
 from weave_cli.base.host_files import on_host, real_host_path
 from weave_cli.base.host_port import host_of
-from weave_cli.base.names import NETWORK_TASK, OPTIONS_LABEL, PLUGIN_STATE
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.exit_record import find_exit_record

@@ -10,11 +10,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import nullcontext
 
+from weave_cli.base.constants import SWARM_DRIVER, SWARM_SOCKET, image_name
 from weave_cli.base.error_codes import Code, NoticeCode
 from weave_cli.base.errors import DockerError
 from weave_cli.base.host_files import real_host_path
 from weave_cli.base.interrupts import uninterruptible
-from weave_cli.base.names import SWARM_DRIVER, SWARM_SOCKET, image_name
 from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.deploy import own_containers
 from weave_cli.deploy.config.launch_options import make_daemon

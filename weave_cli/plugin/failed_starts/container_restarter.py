@@ -20,7 +20,6 @@ from contextlib import AbstractContextManager, AsyncExitStack
 from itertools import accumulate, compress
 from typing import Any, Final
 
-from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.base.busy_containers import collect_busy, note_busy
 from weave_cli.base.errors import DockerError, StoreError
 from weave_cli.base.settings import is_older
@@ -42,6 +41,7 @@ from weave_cli.engine.restarts.start_order import list_keys, list_stages, select
 from weave_cli.plugin.failed_starts.failure_times import select_wanted
 from weave_cli.plugin.failed_starts.waiting_list import WaitingList
 from weave_cli.plugin.journal import Journal
+from weave_cli.registrar.router_monitor import RouterMonitor
 
 log = logging.getLogger(__name__)
 

@@ -20,8 +20,8 @@ from datetime import datetime
 from pathlib import Path
 from typing import Final
 
+from weave_cli.base.constants import HOST_PROC_MOUNT
 from weave_cli.base.host_files import HOST_FILES
-from weave_cli.base.names import HOST_PROC_MOUNT
 from weave_cli.base.settings import is_older
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.event_log import PastEvent, find_first_complete, read_event_log

@@ -10,7 +10,7 @@ import logging
 from collections.abc import Collection
 from typing import Final
 
-from weave_cli.attach.addresses.table import AddressTable, Key
+from weave_cli.addresses.table import AddressTable, Key
 from weave_cli.base.errors import DockerError, describe_error
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import list_networks_using

@@ -1,4 +1,4 @@
-"""Docker's IPAM driver: translates its calls for the address core (attach/addresses/).
+"""Docker's IPAM driver: translates its calls for the address core (addresses/).
 
 IPv6 addresses are derived from the container's IPv4 address, or random, so they are not recorded or released.
 """
@@ -11,12 +11,12 @@ from collections import deque
 from collections.abc import Mapping
 from typing import Any, Final
 
-from weave_cli.attach.addresses.grants import AddressInUseError
-from weave_cli.attach.addresses.messages import GrantRequest
-from weave_cli.attach.addresses.runner import AddressRunner
+from weave_cli.addresses.grants import AddressInUseError
+from weave_cli.addresses.messages import GrantRequest
+from weave_cli.addresses.runner import AddressRunner
 from weave_cli.base.clock import read_steady
+from weave_cli.base.constants import EXPOSE_OWNER
 from weave_cli.base.errors import RouterError, UsageError, WeaveError
-from weave_cli.base.names import EXPOSE_OWNER
 from weave_cli.net.addresses import Cidr, format_address, is_ipv6, parse_address
 from weave_cli.net.container_isolation import POOL_ID_SUFFIX
 from weave_cli.net.ipv6 import choose_address6, derive_address6, derive_subnet6, find_ipv4

@@ -21,9 +21,9 @@ from collections.abc import Collection, Iterator, Set
 from contextlib import ExitStack, contextmanager
 from typing import Final
 
-from weave_cli.attach.addresses.observation import is_connected, read_containers
-from weave_cli.attach.addresses.predecessors import Inheritance
-from weave_cli.attach.addresses.table import AddressTable, ContainerAddress
+from weave_cli.addresses.observation import is_connected, read_containers
+from weave_cli.addresses.predecessors import Inheritance
+from weave_cli.addresses.table import AddressTable, ContainerAddress
 from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import DockerError, UsageError, describe_error
 from weave_cli.base.settings import Settings

@@ -8,8 +8,8 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import Final
 
+from weave_cli.base.constants import guest_link, host_link
 from weave_cli.base.errors import DockerError, describe_error
-from weave_cli.base.names import guest_link, host_link
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.attachments import has_endpoint
 from weave_cli.host.devices.bridge_addresses import BridgeAddress

@@ -16,11 +16,11 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from weave_cli.base.constants import PROXY_BEACON, PROXY_DIRECTORY
 from weave_cli.base.directories import make_directory
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_files import on_host, real_host_path
-from weave_cli.base.names import PROXY_BEACON, PROXY_DIRECTORY
 from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import cancel
 from weave_cli.daemon.unix_sockets import keep_socket

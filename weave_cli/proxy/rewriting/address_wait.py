@@ -7,12 +7,12 @@ from collections.abc import Sequence
 from functools import partial
 from typing import NamedTuple
 
-from weave_cli.attach.addresses.attempt import AttachAttempt, AttachCall, Obtain
+from weave_cli.addresses.attempt import AttachAttempt, AttachCall, Obtain
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import RouterError
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.tasks import in_thread
-from weave_cli.deploy.router_call import explain_unreachable
+from weave_cli.local.router_call import explain_unreachable
 from weave_cli.net.addresses import AddressSpec, Fixed
 from weave_cli.router_api import endpoints
 from weave_cli.router_api.aio import ROUTER_NOT_RUNNING, AsyncRouterClient

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from weave_cli.base.names import WAIT_PROGRAM
+from weave_cli.base.constants import WAIT_PROGRAM
 from weave_cli.engine.container_values import is_wrapped, is_wrapper, uses_other_namespace
 from weave_cli.net.hostname_rule import HostnameRule, fits
 from weave_cli.net.search_domains import make_search_list

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Any
 
-from weave_cli.base.names import WAIT_MOUNTS, WAIT_VOLUME
+from weave_cli.base.constants import WAIT_MOUNTS, WAIT_VOLUME
 from weave_cli.engine.container_values import is_wrapped, is_wrapper
 from weave_cli.net.addresses import Cidr, format_address
 from weave_cli.proxy.rewriting.documents import (

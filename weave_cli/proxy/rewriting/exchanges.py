@@ -10,8 +10,8 @@ from http import HTTPStatus
 from typing import Final
 from urllib.parse import unquote
 
+from weave_cli.base.constants import PLUGIN_DRIVERS
 from weave_cli.base.errors import DockerError, UsageError, WeaveError
-from weave_cli.base.names import PLUGIN_DRIVERS
 from weave_cli.base.settings import DOCKER_SOCKET
 from weave_cli.daemon.proxy_options import RewritingOptions
 from weave_cli.daemon.tasks import in_thread

@@ -12,8 +12,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from weave_cli.base.constants import WAIT_DIRECTORY, WAIT_PROGRAM
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import WAIT_DIRECTORY, WAIT_PROGRAM
 
 #: The binaries, by `uname -m`.
 WRAPPERS: Final = {name: Path(__file__).with_name(f"wrapper.{name}") for name in ("x86_64", "aarch64")}

@@ -12,7 +12,7 @@ from collections.abc import Hashable, Set
 from dataclasses import dataclass
 from typing import Final, Generic, TypeVar
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 
 B = TypeVar("B", bound=Hashable)
 

@@ -26,7 +26,8 @@ from collections.abc import Callable
 from contextlib import closing
 from typing import Final
 
-from weave_cli.base.names import BRIDGE, PeerName
+from weave_cli.base.constants import BRIDGE
+from weave_cli.base.peer_names import PeerName
 from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import Tasks, wait_for_event
 from weave_cli.host.changes import receive_event, receive_pending

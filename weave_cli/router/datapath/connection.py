@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from weave_cli.base.clock import read_steady
 from weave_cli.base.host_port import split_host_port
-from weave_cli.base.names import format_peer_name
+from weave_cli.base.peer_names import format_peer_name
 from weave_cli.host.devices.wireguard import Tunnel
 from weave_cli.net.overlays import TunnelPeer
 from weave_cli.router.datapath.control_messages import ControlCodec

@@ -11,7 +11,7 @@ import random
 from collections.abc import Callable, Collection, Mapping
 
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.network import HostNetwork, release_ports

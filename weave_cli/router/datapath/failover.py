@@ -13,7 +13,7 @@ from typing import Final
 
 from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.router.datapath.connection import Connection
 from weave_cli.router.datapath.overlay.interface import SLEEVE, BlackHole, Established, Failed, Held

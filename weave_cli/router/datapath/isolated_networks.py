@@ -14,7 +14,7 @@ from typing import Final
 
 from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.daemon.tasks import time_to_tick
 from weave_cli.host.devices.bridge import ensure_bridge
 from weave_cli.host.devices.bridge_ports import find_bridge_mtu

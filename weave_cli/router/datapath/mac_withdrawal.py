@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.daemon.supervision import supervise
 from weave_cli.host.changes import receive_event, receive_pending
 from weave_cli.host.devices.fdb import RemovedEntry, open_fdb_events, read_removed

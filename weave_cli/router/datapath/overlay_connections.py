@@ -1,6 +1,6 @@
 """Starts and ends the overlays of each connection, passes on their events, and reports their state.
 
-VXLAN carries what it can in the kernel; the sleeve process carries the rest, through the TAP device.
+VXLAN carries what it can in the kernel; the forwarder carries the rest, through the TAP device.
 failover.py moves frames between the two. Connections are identified by the mesh's connection IDs. Results are
 reported through callbacks, never synchronously.
 """
@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name
+from weave_cli.base.peer_names import UNKNOWN_PEER, PeerName, format_peer_name
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.devices.wireguard import Tunnel
 from weave_cli.host.network import HostNetwork

@@ -11,8 +11,8 @@ import logging
 from collections.abc import Callable, Collection, Mapping
 from typing import Final
 
+from weave_cli.base.constants import DOCKER_GATEWAY_BRIDGE
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
 from weave_cli.host.changes import receive_event, receive_pending
 from weave_cli.host.devices.bridge_ports import open_device_events
 from weave_cli.host.devices.port_guard import (

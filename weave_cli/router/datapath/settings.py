@@ -5,7 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final
 
-from weave_cli.base.names import DOCKER_BRIDGE, HTTP_ADDRESS, PeerName
+from weave_cli.base.constants import DOCKER_BRIDGE, HTTP_ADDRESS
+from weave_cli.base.peer_names import PeerName
 from weave_cli.host.devices.wireguard import TunnelSettings
 from weave_cli.host.firewall.facts import FirewallFacts
 from weave_cli.host.network import HostNetworkConfig

@@ -6,7 +6,7 @@ import asyncio
 import random
 from typing import Final
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import cancel
 from weave_cli.host.system.own_addresses import list_external_addresses

@@ -13,7 +13,7 @@ from typing import Final, Self
 
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.json_values import Json, JsonError, JsonSyntaxError, encode_compact
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.gossip import Gossiper
 
 CHANNEL: Final = "mac-withdrawals"

@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import Any, Final
 
-from weave_cli.base.names import GLOBAL_DRIVER
+from weave_cli.base.constants import GLOBAL_DRIVER
 from weave_cli.net.addresses import format_address, is_address6
 from weave_cli.router.discovery.messages import ListedContainer, Listing
 from weave_cli.router.discovery.shared_labels import select_chosen

@@ -8,7 +8,8 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
-from weave_cli.base.names import HOST_LINK_PREFIX, MESH_NETWORK, PeerName, format_peer_name, host_link
+from weave_cli.base.constants import HOST_LINK_PREFIX, MESH_NETWORK, host_link
+from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.router.discovery.messages import (
     MAX_LISTING_BYTES,
     ListedContainer,

@@ -8,7 +8,7 @@ from collections.abc import Collection, Mapping
 from pathlib import Path
 
 from weave_cli.base.errors import StoreError, UsageError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.store.database import Store
 from weave_cli.router_api.discovery_settings import (
     DATABASE_KEY,

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from weave_cli.base.backoff import Backoff
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.discovery.messages import Listing, Subscribe, Topic, Unchanged
 from weave_cli.router.mesh.failure_detector import RESTART_S
 

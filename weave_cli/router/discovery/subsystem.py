@@ -15,9 +15,10 @@ from functools import partial
 from typing import Final, Protocol
 
 from weave_cli.base.clock import read_steady
+from weave_cli.base.constants import BRIDGE, DISCOVERY_DIRECTORY
 from weave_cli.base.errors import HostError, StoreError, UsageError
 from weave_cli.base.escaping import escape_line
-from weave_cli.base.names import BRIDGE, DISCOVERY_DIRECTORY, PeerName, format_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import cancel, time_to_tick, wait_for_event
 from weave_cli.host.devices.veth import is_link_present

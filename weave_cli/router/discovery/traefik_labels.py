@@ -7,10 +7,10 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Set
 from typing import Final
 
+from weave_cli.base.constants import PROJECT_LABEL
 from weave_cli.base.durations import looks_like_duration, parse_duration
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.go_booleans import FALSE_VALUES, TRUE_VALUES
-from weave_cli.base.names import PROJECT_LABEL
 from weave_cli.router_api.discovery import SERVICE_LABEL, LabelConflict
 
 _OPTION: Final = re.compile(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from weave_cli.base.escaping import escape_line
-from weave_cli.base.names import format_peer_name
+from weave_cli.base.peer_names import format_peer_name
 from weave_cli.net.addresses import format_address
 from weave_cli.net.network_limit import NetworkLimit
 from weave_cli.router.dns.records.own_service import list_hidden_containers

@@ -6,8 +6,9 @@ import socket
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
+from weave_cli.base.constants import HOST_LINK_PREFIX, host_link
 from weave_cli.base.escaping import escape_line
-from weave_cli.base.names import HOST_LINK_PREFIX, PeerName, host_link
+from weave_cli.base.peer_names import PeerName
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.host.firewall.facts import DnsRedirection
 from weave_cli.host.system.host_names import follow_replaced_servers

@@ -14,7 +14,7 @@ import struct
 from collections import Counter
 from typing import Final
 
-from weave_cli.base.names import TEST_GROUP, TEST_PING_BACK, TEST_PORT
+from weave_cli.base.constants import TEST_GROUP, TEST_PING_BACK, TEST_PORT
 from weave_cli.net.addresses import format_address
 from weave_cli.net.packets import internet_checksum
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import struct
 from typing import Final
 
-from weave_cli.base.names import TEST_PING_BACK
+from weave_cli.base.constants import TEST_PING_BACK
 from weave_cli.net.packets import (
     ALL_NODES,
     ETHERTYPE_IPV6,

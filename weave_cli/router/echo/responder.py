@@ -17,8 +17,9 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
+from weave_cli.base.constants import TEST_DEVICE, TEST_DEVICE_PREFIX, TEST_OWNER
 from weave_cli.base.errors import HostError, RouterError, WeaveError
-from weave_cli.base.names import TEST_DEVICE, TEST_DEVICE_PREFIX, TEST_OWNER, PeerName, format_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.host.devices.bridge import bridge_not_found, read_bridge
 from weave_cli.host.devices.tap import ensure_tap_port, open_tap
 from weave_cli.host.netlink.links import get_link

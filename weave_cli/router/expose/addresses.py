@@ -7,8 +7,8 @@ from collections.abc import Collection
 from contextlib import suppress
 from typing import Final
 
+from weave_cli.base.constants import EXPOSE_OWNER
 from weave_cli.base.errors import RouterError
-from weave_cli.base.names import EXPOSE_OWNER
 from weave_cli.net.addresses import Cidr
 from weave_cli.net.network_definition import Definition, read_subnet
 from weave_cli.router.ipam.service import AllocatorService

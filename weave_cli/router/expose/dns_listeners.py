@@ -13,9 +13,9 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
+from weave_cli.base.constants import DNS_PORT
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_port import WILDCARDS
-from weave_cli.base.names import DNS_PORT
 from weave_cli.net.addresses import Cidr, format_address
 from weave_cli.router.dns.registry.resolution import UNKNOWN_CLIENT, Client, Question, Resolution
 from weave_cli.router.dns.server.dispatch import QueryDispatcher

@@ -15,8 +15,8 @@ from dataclasses import replace
 from typing import Any, Final
 
 from weave_cli.base.clock import read_steady
+from weave_cli.base.constants import BRIDGE, EXPOSE_OWNER, MTU_OPTION
 from weave_cli.base.errors import HostError, StoreError, UsageError, WeaveError
-from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, MTU_OPTION
 from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import cancel, time_to_tick
 from weave_cli.host.devices.exposure_link import ExposureLink, ensure_exposure_link, remove_exposure_links

@@ -15,8 +15,8 @@ from typing import Final
 
 from aiohttp import web
 
+from weave_cli.base.constants import DISCOVERY_DIRECTORY, DISCOVERY_MOUNT, DISCOVERY_SOCKET
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import DISCOVERY_DIRECTORY, DISCOVERY_MOUNT, DISCOVERY_SOCKET
 from weave_cli.daemon.descriptors import ACCEPT_BATCH, restore_backlog
 from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import cancel

@@ -6,9 +6,9 @@ import asyncio
 
 from aiohttp import web
 
-from weave_cli.base.names import check_dns_name
+from weave_cli.net.dns_names import check_dns_name
 from weave_cli.router.http.parameters import json_response, list_values, read_flag, read_form
-from weave_cli.router.http.roles import RouterService
+from weave_cli.router.http.router_interface import RouterService
 from weave_cli.router_api.exposures import parse_sources
 
 

@@ -16,12 +16,12 @@ from prometheus_client import CollectorRegistry, ProcessCollector, generate_late
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
+from weave_cli.diagnosis.host_states import HostCondition
+from weave_cli.diagnosis.summary import reach_verdict
 from weave_cli.router_api.report.dns import Dns, list_live_names
-from weave_cli.router_api.report.host_states import HostState
 from weave_cli.router_api.report.ipam import Ipam, list_owners
 from weave_cli.router_api.report.mesh import Router
 from weave_cli.router_api.report.reports import Report
-from weave_cli.router_api.report.summary import reach_verdict
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 
@@ -87,7 +87,7 @@ def _host_metrics(report: Report) -> Iterator[Metric]:
     )
     hosts = verdict.hosts
     counts = GaugeMetricFamily("weave_hosts", "Number of other hosts.", labels=("state",))
-    for state in HostState:
+    for state in HostCondition:
         counts.add_metric((state.name.lower(),), sum(host.state is state for host in hosts))
     yield counts
     # Not for healthy hosts: that would be a series for each pair of hosts.

@@ -9,10 +9,11 @@ from typing import Any
 
 from aiohttp import web
 
+from weave_cli.base.constants import EXPOSE_OWNER, EXTERN_OWNER
 from weave_cli.base.errors import StoreError, UsageError
 from weave_cli.base.json_values import format_compact
-from weave_cli.base.names import EXPOSE_OWNER, EXTERN_OWNER, check_dns_name
 from weave_cli.net.addresses import format_address, is_address6, parse_any_address, parse_any_cidr
+from weave_cli.net.dns_names import check_dns_name
 from weave_cli.net.network_limit import NetworkLimit, list_keys
 from weave_cli.router.discovery.subsystem import DiscoverySubsystem
 from weave_cli.router.dns.service import NameRecordService

@@ -18,7 +18,7 @@ from weave_cli.router.http.parameters import (
     read_form,
     text_response,
 )
-from weave_cli.router.http.roles import RouterService
+from weave_cli.router.http.router_interface import RouterService
 from weave_cli.router.networks.definitions import is_valid_name
 from weave_cli.router_api.exposures import parse_sources
 from weave_cli.router_api.network_copies import decode_copy

@@ -20,7 +20,7 @@ from weave_cli.router.http.parameters import (
     read_form,
     text_response,
 )
-from weave_cli.router.http.roles import RouterService
+from weave_cli.router.http.router_interface import RouterService
 from weave_cli.router.http.status_page import load_page, make_overview
 from weave_cli.router.http.template.evaluator import TemplateRunError
 from weave_cli.router.http.template.process import render_in_subprocess

@@ -49,7 +49,7 @@ from weave_cli.router.http.network_routes import NetworkRoutes
 from weave_cli.router.http.pacing import ReaderPace
 from weave_cli.router.http.parameters import error_response, text_response
 from weave_cli.router.http.placement_routes import PlacementRoutes
-from weave_cli.router.http.roles import RouterService
+from weave_cli.router.http.router_interface import RouterService
 from weave_cli.router.http.router_routes import RouterRoutes
 from weave_cli.router_api.endpoints import IF_READY_HEADER, INSTANCE_HEADER
 from weave_cli.router_api.error_reasons import ERROR_HEADER, Reason, RequestRefusedError, format_error_header

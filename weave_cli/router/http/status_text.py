@@ -8,14 +8,15 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable
 
+from weave_cli.diagnosis.encryption import describe_old_password
+from weave_cli.diagnosis.limited_names import read_names
+from weave_cli.diagnosis.summary import describe_versions, list_duplicate_problems
 from weave_cli.net.join_advice import describe_revocation
 from weave_cli.router_api.report.address_conflicts import describe_overlap_with_fix
 from weave_cli.router_api.report.devices import describe_device_problems
 from weave_cli.router_api.report.dns import list_live_names
-from weave_cli.router_api.report.encryption import describe_old_password
 from weave_cli.router_api.report.exposures import describe_exposure
 from weave_cli.router_api.report.ipam import Ipam, RingState, describe_pause, find_ring_state, list_owners
-from weave_cli.router_api.report.limited_names import read_names
 from weave_cli.router_api.report.mesh import (
     CONNECTION_STATES,
     ROUND_TRIP,
@@ -25,7 +26,6 @@ from weave_cli.router_api.report.mesh import (
 )
 from weave_cli.router_api.report.networks import describe_with_fix, merge_problems
 from weave_cli.router_api.report.reports import Report, describe_storage
-from weave_cli.router_api.report.summary import describe_versions, list_duplicate_problems
 
 
 class NoSuchPageError(Exception):

@@ -8,7 +8,7 @@ from weave_cli.base.control_socket import RUN_DIRECTORY, TcpChanges, control_soc
 from weave_cli.daemon.router_options import RouterOptions
 from weave_cli.router.dns.late_addresses import may_come_later
 from weave_cli.router.http.clients import ApiClients
-from weave_cli.router.http.roles import RouterService
+from weave_cli.router.http.router_interface import RouterService
 from weave_cli.router.http.server import ApiServer
 
 

@@ -13,7 +13,8 @@ from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 
-from weave_cli.base.names import ANONYMOUS_OWNER, UNKNOWN_PEER, PeerName
+from weave_cli.base.constants import ANONYMOUS_OWNER
+from weave_cli.base.peer_names import UNKNOWN_PEER, PeerName
 from weave_cli.net.addresses import Cidr, Range, format_address
 from weave_cli.router.ipam.fixed_addresses import FixedAddresses
 from weave_cli.router.ipam.free_space import FreeSpace, subtract_ranges

@@ -49,7 +49,7 @@ from typing import Final, Self
 
 from weave_cli.base.clock import ToUnix, same_time
 from weave_cli.base.errors import RemoteProtocolError, RouterError
-from weave_cli.base.names import UNKNOWN_PEER, PeerName
+from weave_cli.base.peer_names import UNKNOWN_PEER, PeerName
 from weave_cli.net.addresses import Cidr, Range, format_address
 from weave_cli.router.ipam.address_pool import AddressPool, RingChange, owner_name
 from weave_cli.router.ipam.allocator_view import AllocatorView, list_entries

@@ -9,7 +9,8 @@ import logging
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from weave_cli.base.names import ANONYMOUS_OWNER, PeerName, format_peer_name
+from weave_cli.base.constants import ANONYMOUS_OWNER
+from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.net.addresses import Cidr, Range, format_address
 from weave_cli.router.ipam.address_pool import AddressPool, owner_name
 from weave_cli.router.ipam.interfaces import Messenger

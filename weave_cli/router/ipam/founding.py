@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from typing import Final, Protocol, Self
 
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Range
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.allocator import Allocator

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Set
 from typing import Protocol
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Cidr, Range
 from weave_cli.router.ipam.reserve_policy import Demand
 from weave_cli.router.ipam.ring import Ring

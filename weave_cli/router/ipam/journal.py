@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from weave_cli.base.errors import StoreError, UsageError
-from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.base.secret_files import RESTORED_FILE, SHARE_FILE
 from weave_cli.net.addresses import Cidr, Range, format_address, parse_address
 from weave_cli.router.ipam.address_pool import OwnedAddresses, SavedState

@@ -8,7 +8,7 @@ from enum import IntEnum
 from typing import Any, Final, Self
 
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Cidr, Range
 from weave_cli.router.ipam.election import Claims, NodeId, ProposalId
 from weave_cli.router.ipam.reserve_policy import Demand

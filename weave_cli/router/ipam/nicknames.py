@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Mapping
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.escaping import is_plain_word
-from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name, parse_peer_name
+from weave_cli.base.peer_names import UNKNOWN_PEER, PeerName, format_peer_name, parse_peer_name
 
 
 class Nicknames:

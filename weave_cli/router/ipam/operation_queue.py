@@ -11,7 +11,7 @@ from collections import deque
 from functools import partial
 from typing import Final
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Range
 from weave_cli.router.ipam.address_pool import AddressPool
 from weave_cli.router.ipam.claim_queue import ClaimQueue

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from weave_cli.base.escaping import escape_line
-from weave_cli.base.names import format_peer_name
+from weave_cli.base.peer_names import format_peer_name
 from weave_cli.net.addresses import format_address
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.ipam.leases.own_lease import Leases

@@ -25,7 +25,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Cidr, Range, parse_cidr
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.ipam.free_space import subtract_ranges

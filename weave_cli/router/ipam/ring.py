@@ -14,7 +14,7 @@ from itertools import pairwise
 from typing import Final
 
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import UNKNOWN_PEER, PeerName
+from weave_cli.base.peer_names import UNKNOWN_PEER, PeerName
 from weave_cli.net.addresses import Cidr, Range, format_address
 
 #: Added to a version when a peer takes over an entry of another, so that it wins over all older updates.

@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 
 from weave_cli.base.connection_failures import Failure, FailureCode, PeerRejectedError
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.net.addresses import Range, format_address
 from weave_cli.router.ipam.ring import Entry, Ring, as_cidr, later_version
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name
+from weave_cli.base.peer_names import UNKNOWN_PEER, PeerName, format_peer_name
 from weave_cli.net.addresses import Cidr, Range
 from weave_cli.router.ipam.address_pool import AddressPool
 from weave_cli.router.ipam.nicknames import Nicknames

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 
 from weave_cli.base.clock import ToUnix
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Cidr, Range
 from weave_cli.router.ipam.address_pool import AddressPool
 from weave_cli.router.ipam.election import Election

@@ -17,8 +17,9 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
+from weave_cli.base.constants import ANONYMOUS_OWNER
 from weave_cli.base.errors import RouterError, StoreError
-from weave_cli.base.names import ANONYMOUS_OWNER, PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Address, Cidr, Range, format_address, parse_address
 from weave_cli.net.network_definition import Definition
 from weave_cli.router.ipam.address_pool import owner_name

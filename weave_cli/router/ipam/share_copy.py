@@ -16,7 +16,7 @@ from pathlib import Path
 
 from weave_cli.base.atomic_files import replace_file
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Range
 from weave_cli.router.ipam.ring import Entry, Ring
 

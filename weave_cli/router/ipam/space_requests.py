@@ -11,7 +11,7 @@ import random
 from collections import defaultdict
 from typing import Final
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Cidr, Range
 from weave_cli.router.ipam.address_pool import AddressPool
 from weave_cli.router.ipam.interfaces import Messenger

@@ -9,8 +9,9 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
+from weave_cli.base.constants import MESH_NETWORK
 from weave_cli.base.errors import RouterError, StoreError
-from weave_cli.base.names import MESH_NETWORK, PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import format_address
 from weave_cli.router.context import RouterContext, Subsystem
 from weave_cli.router.datapath.exposures import ExposureManager

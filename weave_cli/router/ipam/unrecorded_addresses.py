@@ -14,16 +14,16 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
+from weave_cli.base.constants import BRIDGE, EXPOSE_OWNER, host_link
 from weave_cli.base.errors import HostError, StoreError
-from weave_cli.base.names import BRIDGE, EXPOSE_OWNER, host_link
 from weave_cli.daemon.timers import Timer
+from weave_cli.diagnosis.address_use import RECOVERED_OWNER
 from weave_cli.host.devices.bridge_addresses import BridgeAddress, list_addresses_or_warn
 from weave_cli.host.devices.fdb import read_fdb
 from weave_cli.net.addresses import Cidr, format_address, is_address6
 from weave_cli.net.networks import AUTOMATIC
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.ipam.operations import PendingClaim
-from weave_cli.router_api.report.address_use import RECOVERED_OWNER
 
 log = logging.getLogger(__name__)
 

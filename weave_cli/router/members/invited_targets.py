@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.members.invitations import Invitation
 from weave_cli.router.members.roster import Roster
 from weave_cli.router.store.formats import infer_invited

@@ -12,7 +12,7 @@ from typing import Any, Final
 from weave_cli.base.errors import RouterError, StoreError, UsageError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.host_port import host_of, join_host_port
-from weave_cli.base.names import format_peer_name
+from weave_cli.base.peer_names import format_peer_name
 from weave_cli.net import join_token
 from weave_cli.net.addresses import split_target
 from weave_cli.net.join_messages import BUSY, UNREADABLE, JoinRequest, Refusal, open_request, seal_response

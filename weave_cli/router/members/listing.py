@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from weave_cli.base.errors import RouterError
 from weave_cli.base.escaping import escape_line
-from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name
+from weave_cli.base.peer_names import UNKNOWN_PEER, PeerName, format_peer_name
 from weave_cli.net.join_advice import RESET_COST
 from weave_cli.router.members.roster import Roster
 from weave_cli.router.mesh.gossip import PeerDirectory

@@ -12,7 +12,7 @@ from typing import Final
 
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.json_values import Json
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.host_keys import KEY_PATTERN, HostKey, is_signed_by
 
 MAX_NICKNAME: Final = 255
@@ -26,7 +26,7 @@ _TIMES: Final = range(1 << 36)
 
 
 @dataclass(frozen=True, slots=True)
-class Record:
+class MemberRecord:
     """A signed membership record.
 
     `text` is the signed form, which is stored and sent.
@@ -37,7 +37,7 @@ class Record:
 
 
 @dataclass(frozen=True, slots=True)
-class Profile(Record):
+class Profile(MemberRecord):
     """What a host says about itself; the one with the highest `serial` counts.
 
     renewed: when it was signed; None if the host has ever been permanent, so that it never expires.
@@ -54,7 +54,7 @@ class Profile(Record):
 
 
 @dataclass(frozen=True, slots=True)
-class Admission(Record):
+class Admission(MemberRecord):
     """The signer has invited the host with this key."""
 
     key: str
@@ -63,7 +63,7 @@ class Admission(Record):
 
 
 @dataclass(frozen=True, slots=True)
-class Revocation(Record):
+class Revocation(MemberRecord):
     """A record that revokes host keys.
 
     names: the peers whose addresses to reclaim. known: all keys that the signer trusted at the time.
@@ -78,7 +78,7 @@ class Revocation(Record):
 
 
 @dataclass(frozen=True, slots=True)
-class Generation(Record):
+class Generation(MemberRecord):
     """A secret, sealed to each member. covers: a digest of the revocations. check: a digest of the secret."""
 
     covers: str
@@ -92,7 +92,7 @@ def sign_record(key: HostKey, kind: str, /, **fields: object) -> str:
     return f"{key.public} {key.sign(body.encode()).hex()} {body}"
 
 
-def parse_record(text: str) -> Record:
+def parse_record(text: str) -> MemberRecord:
     """Decode a record of any kind without checking its signature. Raises RemoteProtocolError."""
     with suppress(ValueError):
         if match := _RECORD.fullmatch(text):
@@ -100,14 +100,14 @@ def parse_record(text: str) -> Record:
     raise RemoteProtocolError("malformed member record")
 
 
-def check_signature(record: Record) -> None:
+def check_signature(record: MemberRecord) -> None:
     """Verify a record's signature. Raises RemoteProtocolError."""
     _, signature, body = record.text.split(" ", 2)
     if not is_signed_by(record.signer, body.encode(), bytes.fromhex(signature)):
         raise RemoteProtocolError("member record with an invalid signature")
 
 
-def _decode(text: str, signer: str, body: Json) -> Record:
+def _decode(text: str, signer: str, body: Json) -> MemberRecord:
     match body["kind"].text():
         case "profile":
             addresses = body["addresses"].elements(first=MAX_ADDRESSES)
@@ -150,7 +150,7 @@ def _decode(text: str, signer: str, body: Json) -> Record:
                 check=body["check"].text(pattern=_KEY),
                 boxes={key: box.text(pattern=_BOX) for key, box in body["boxes"].table().items()},
             )
-    return Record(text, signer)  # from a later version
+    return MemberRecord(text, signer)  # from a later version
 
 
 def _read_time(time: Json) -> int:

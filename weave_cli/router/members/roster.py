@@ -15,14 +15,14 @@ from collections.abc import Callable, Iterable, Sequence, Set
 from hashlib import sha256
 from typing import Final
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.host_keys import HostKey, seal
 from weave_cli.router.members.records import (
     MAX_NICKNAME,
     Admission,
     Generation,
+    MemberRecord,
     Profile,
-    Record,
     Revocation,
     check_signature,
     parse_record,
@@ -147,7 +147,7 @@ class Roster:
 
     def list_credentials(self, key: str) -> list[str]:
         """The records for a host that is not a member: why we are one, and its own revocation."""
-        chain: list[Record] = [*_find_chain(self.key.public, self.admissions, frozenset())]
+        chain: list[MemberRecord] = [*_find_chain(self.key.public, self.admissions, frozenset())]
         if profile := self.profiles.get(self.key.public):  # without it, our admission may have expired
             chain.append(profile)
         return [record.text for record in (*chain, *(r for r in self.revocations if key in r.keys))]
@@ -204,7 +204,7 @@ class Roster:
     def _sign(self, kind: str, **fields: object) -> list[str]:
         return self.merge([sign_record(self.key, kind, **fields)])
 
-    def _add(self, record: Record) -> bool:
+    def _add(self, record: MemberRecord) -> bool:
         old = None
         match record:
             case Profile() if not self.is_full or record.signer in self.trusted:
@@ -221,7 +221,7 @@ class Roster:
         self._replace(old, record)
         return True
 
-    def _replace(self, old: Record | None, new: Record | None) -> None:
+    def _replace(self, old: MemberRecord | None, new: MemberRecord | None) -> None:
         if old:
             self._texts.remove(old.text)
             self._size -= len(old.text)
@@ -312,7 +312,7 @@ class Roster:
         self.generation = new
         return True
 
-    def _ensure_secret(self) -> list[Record]:
+    def _ensure_secret(self) -> list[MemberRecord]:
         """Decrypt our copy of the current secret, and return any new records.
 
         If there is no current secret, or its issuer did not know us, issue one.

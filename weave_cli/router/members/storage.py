@@ -18,7 +18,7 @@ from typing import Any
 
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.json_values import Json
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.base.secret_files import describe_damage, digest_password, read_secret_file, write_secret_file
 from weave_cli.net.host_keys import SEED_SIZE, HostKey
 from weave_cli.router.members.invitations import Invitation, Invitations

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from weave_cli.base.names import format_peer_name
+from weave_cli.base.peer_names import format_peer_name
 from weave_cli.base.secret_files import MEMBERS_FILE
 from weave_cli.host.system.own_addresses import find_default_source, list_external_ipv4, list_external_ipv6
 from weave_cli.router.context import RouterContext, Subsystem

@@ -11,7 +11,7 @@ from typing import Final
 from weave_cli.base.backoff import Backoff
 from weave_cli.base.errors import WeaveError
 from weave_cli.base.host_port import host_of, join_host_port
-from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.system.own_addresses import is_own_address
 from weave_cli.net.addresses import is_ipv6

@@ -11,7 +11,7 @@ import random
 from collections.abc import Callable, Container, Iterable
 
 from weave_cli.base.errors import LocalProtocolError
-from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.router.mesh.gossip import GossipData, Gossiper
 from weave_cli.router.mesh.local_peer import LocalConnection, LocalPeer
 from weave_cli.router.mesh.routes import Routes

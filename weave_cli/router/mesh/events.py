@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from weave_cli.base.connection_failures import Failure
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol, Self
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 
 
 class GossipData(Protocol):

@@ -7,7 +7,7 @@ import random
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field, replace
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.outbox import Outbox
 from weave_cli.router.mesh.peers import Peer, PeerTable, TopologyLink
 

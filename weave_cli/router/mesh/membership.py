@@ -10,7 +10,7 @@ import random
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh import rejections, topology
 from weave_cli.router.mesh.channels import Channels
 from weave_cli.router.mesh.dialling.connection_maker import ConnectionMaker

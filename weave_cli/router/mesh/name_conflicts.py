@@ -16,7 +16,7 @@ from typing import Final, Self
 from weave_cli.base.errors import RemoteProtocolError, UsageError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.json_values import Json, JsonError, JsonSyntaxError, format_compact
-from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.net.addresses import is_ipv6
 from weave_cli.router.mesh.failure_detector import is_silent
 from weave_cli.router.mesh.gossip import GossipData, Gossiper

@@ -24,7 +24,7 @@ from weave_cli.base.connection_failures import (
 )
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.host_port import host_of
-from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name
+from weave_cli.base.peer_names import UNKNOWN_PEER, PeerName, format_peer_name
 from weave_cli.router.mesh import topology
 from weave_cli.router.mesh.channels import GOSSIP_INTERVAL_S, Channels
 from weave_cli.router.mesh.dialling.candidates import FOREIGN_ROUTER, Candidates, MemberAddresses

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from weave_cli.base.escaping import escape_line
-from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.router.mesh.failure_detector import RESTART_S, SILENCE_LIMIT_S
 from weave_cli.router.mesh.peers import Peer
 from weave_cli.router_api.report.outages import MAX_OUTAGES, HostOutages, Outages

@@ -13,7 +13,7 @@ from collections import deque
 from collections.abc import Callable, Container
 from typing import Final
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.gossip import GossipData
 from weave_cli.router.wire.messages import Gossip, Tag, encode_gossip
 

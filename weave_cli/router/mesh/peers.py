@@ -8,7 +8,7 @@ from functools import cached_property
 from typing import Final, NamedTuple
 
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name
 
 #: Versions are unsigned 64-bit counters on the wire.
 MAX_VERSION: Final = 2**64 - 1

@@ -27,7 +27,7 @@ import random
 from collections.abc import Callable, Iterable, Set
 from typing import Final, NamedTuple
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.failure_detector import SILENCE_LIMIT_S, is_silent
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.mesh.witnesses import Witnesses

@@ -21,7 +21,7 @@ from weave_cli.base.connection_failures import (
 )
 from weave_cli.base.errors import RemoteProtocolError, UsageError
 from weave_cli.base.json_values import Json
-from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.router.mesh.gossip import GossipData, Gossiper
 from weave_cli.router.wire.messages import Gossip, encode_gossip
 

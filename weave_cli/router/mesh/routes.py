@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import cached_property
 from itertools import repeat
 
-from weave_cli.base.names import UNKNOWN_PEER, PeerName
+from weave_cli.base.peer_names import UNKNOWN_PEER, PeerName
 from weave_cli.router.mesh.peers import PeerTable
 
 #: Given a peer and candidates, returns the candidates that the peer has a usable link to.

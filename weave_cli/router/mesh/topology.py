@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Final, Self
 
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.router.mesh.channels import Channels
 from weave_cli.router.mesh.gossip import GossipData, Gossiper
 from weave_cli.router.mesh.local_peer import LocalPeer

@@ -15,7 +15,7 @@ from typing import Any, Final
 from weakref import WeakKeyDictionary, WeakValueDictionary
 
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName, pack_peer_name, unpack_peer_name
+from weave_cli.base.peer_names import PeerName, pack_peer_name, unpack_peer_name
 from weave_cli.router.mesh.peers import Peer, TopologyLink
 from weave_cli.router.wire.gob_decode import (
     MAX_ELEMENTS,

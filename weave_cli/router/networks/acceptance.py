@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from weave_cli.base.names import ISOLATED_OPTION
+from weave_cli.base.constants import ISOLATED_OPTION
 from weave_cli.net.container_isolation import list_restrictions
 from weave_cli.net.network_definition import Definition
 

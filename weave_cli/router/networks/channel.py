@@ -13,7 +13,7 @@ from dataclasses import replace
 from typing import Final
 
 from weave_cli.base.clock import ToUnix, same_time
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.network_definition import MAX_NETWORKS, Definition, fingerprint
 from weave_cli.router.mesh.gossip import Gossiper, PeerDirectory
 from weave_cli.router.networks.acceptance import list_unaccepted_changes

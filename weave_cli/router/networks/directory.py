@@ -12,9 +12,10 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
+from weave_cli.base.constants import IPV6_OPTION, MTU_OPTION
 from weave_cli.base.errors import UsageError
 from weave_cli.base.json_values import Json
-from weave_cli.base.names import IPV6_OPTION, MTU_OPTION, PeerName, format_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.net.addresses import Cidr, Fixed, Range, check_assignable, parse_any_cidr, parse_subnet
 from weave_cli.net.ipv6 import MIN_IPV6_MTU, check_ipv6_mtu, derive_subnet6, parse_subnet6
 from weave_cli.net.network_definition import (

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.json_values import Json
-from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import wait_for_event
 from weave_cli.net.addresses import Range, format_address

@@ -11,13 +11,14 @@ from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from typing import Final, NamedTuple
 
+from weave_cli.base.constants import BRIDGE, MESH_NETWORK
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import BRIDGE, MESH_NETWORK, PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Cidr, parse_any_cidr
 from weave_cli.net.container_isolation import KEY_PREFIX
 from weave_cli.net.network_definition import Definition, read_subnet
 from weave_cli.net.networks import derive_isolated_network
-from weave_cli.router.dns.records.table import Member, RecordTable
+from weave_cli.router.dns.records.table import NetworkContainer, RecordTable
 from weave_cli.router_api.report.address_conflicts import NetworkOverlap
 from weave_cli.router_api.report.networks import HostExposure
 
@@ -71,11 +72,11 @@ def list_suspects(
     return uses
 
 
-def _is_shared(member: Member) -> bool:
+def _is_shared(member: NetworkContainer) -> bool:
     return not member.stored.is_former and not member.endpoint.is_local
 
 
-def _to_use(address: int, member: Member, whole: Cidr | None) -> Use:
+def _to_use(address: int, member: NetworkContainer, whole: Cidr | None) -> Use:
     endpoint = member.endpoint
     if endpoint.is_isolated:
         bridge = derive_isolated_network(endpoint.network_id.removeprefix(_ISOLATED_ID)).bridge

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.json_values import Json, JsonError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Cidr
 from weave_cli.net.network_definition import MAX_NETWORKS, Definition, read_subnet
 

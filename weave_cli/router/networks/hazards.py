@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
 from weave_cli.base.escaping import escape_line
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Cidr, Range
 from weave_cli.net.network_definition import read_subnet
 from weave_cli.router.networks.channel import NetworkChannel

@@ -15,7 +15,7 @@ from typing import Final, Self
 from weave_cli.base.clock import ToUnix, same_time
 from weave_cli.base.errors import RemoteProtocolError, UsageError
 from weave_cli.base.json_values import Json, JsonError, encode_compact
-from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.net.network_definition import MAX_VERSION
 from weave_cli.router.mesh.gossip import GossipData, Gossiper
 from weave_cli.router.networks.definitions import check_name, next_version

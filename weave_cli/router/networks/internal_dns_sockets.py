@@ -12,7 +12,7 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.host.netlink.packet_sockets import open_filtered_socket
 from weave_cli.host.system.socket_handover import collect_socket, leave_socket
 from weave_cli.net.addresses import Cidr

@@ -17,7 +17,7 @@ from typing import Any, Final, Self
 
 from weave_cli.base.errors import RemoteProtocolError, UsageError
 from weave_cli.base.json_values import Json, JsonError, JsonSyntaxError, encode_compact
-from weave_cli.base.names import UNKNOWN_PEER, PeerName
+from weave_cli.base.peer_names import UNKNOWN_PEER, PeerName
 from weave_cli.net.network_definition import MAX_NETWORKS, MAX_VERSION, Definition
 from weave_cli.router.mesh.gossip import GossipData
 from weave_cli.router.networks.definitions import decode_tables, encode_tables, merge_definitions

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
 from weave_cli import __version__
-from weave_cli.base.names import MESH_NETWORK
+from weave_cli.base.constants import MESH_NETWORK
 from weave_cli.daemon.timers import Timer
 from weave_cli.router.context import RouterContext
 from weave_cli.router.networks.arbiter import NetworkArbiter

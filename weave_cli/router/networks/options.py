@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from weave_cli.base.constants import GLOBAL_DRIVER, IP_RANGE_OPTION, IPV6_OPTION, SHARED_KEY_OPTION
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import GLOBAL_DRIVER, IP_RANGE_OPTION, IPV6_OPTION, SHARED_KEY_OPTION
 from weave_cli.net.addresses import Cidr
 from weave_cli.net.container_isolation import KEY_PREFIX
 from weave_cli.net.ip_ranges import format_ip_ranges, parse_ip_ranges

@@ -12,14 +12,14 @@ from weave_cli import __version__
 from weave_cli.base.errors import UsageError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.json_values import Json, JsonError
-from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name
+from weave_cli.diagnosis.host_states import list_hosts, natural_key
 from weave_cli.net.addresses import Cidr
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.monitor import NetworkMonitor
 from weave_cli.router.peers.inquiries import InquiryService
 from weave_cli.router_api.network_copies import Copy, CopyState, decode_copy, encode_copy
-from weave_cli.router_api.report.host_states import list_hosts, natural_key
 from weave_cli.router_api.report.networks import HostCopy, HostExposure, NetworkProblem, to_problem
 from weave_cli.router_api.report.reports import Report
 

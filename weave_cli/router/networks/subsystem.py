@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from weave_cli.base.json_values import Json
-from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.host.netlink.route_conflicts import list_routed
 from weave_cli.host.netlink.routes import list_routes
 from weave_cli.net.addresses import Cidr, Range

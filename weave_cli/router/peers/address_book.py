@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple, Self
 
 from weave_cli.base.host_port import move_port
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.dialling.candidates import Candidate
 
 BOOK_KEY: Final = "address_book"

@@ -13,7 +13,7 @@ from contextlib import suppress
 from typing import Final
 
 from weave_cli.base.host_port import host_of
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import time_to_tick, wait_for_event
 from weave_cli.net.addresses import Cidr, Cidr6, is_in_subnets
@@ -29,7 +29,7 @@ _MIN_INTERVAL_S: Final = 0.5
 _MAX_INTERVAL_S: Final = 20.0
 
 
-class Admission:
+class AllowedSources:
     """Admits private addresses, `--allow-from`, the targets, and the hosts of the mesh."""
 
     def __init__(

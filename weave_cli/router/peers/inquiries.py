@@ -15,7 +15,7 @@ from typing import Any, Final
 from weave_cli import __version__
 from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.base.json_values import Json
-from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.daemon.tasks import Tasks, wait_for_event
 from weave_cli.host.devices.bridge import read_bridge
 from weave_cli.host.devices.bridge_addresses import list_bridge_addresses, list_bridge_macs

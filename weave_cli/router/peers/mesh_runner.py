@@ -13,7 +13,7 @@ from typing import Final
 
 from weave_cli.base.connection_failures import MIN_RELEASE, Failure, FailureCode
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.daemon.rate_limited_log import RateLimitedLog, message_kind
 from weave_cli.host.system.tcp_info import Silence
 from weave_cli.net.addresses import is_ipv6

@@ -17,7 +17,7 @@ from weave_cli.base.connection_failures import Failure, FailureCode, PeerRejecte
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.host_port import join_host_port
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import time_to_tick, wait_for_event
 from weave_cli.host.system.own_addresses import find_source, is_own_address, list_external_addresses

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from weave_cli.base.json_values import Json, JsonError
-from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.host.system.identity import derive_peer_name
 from weave_cli.net.addresses import is_ipv6
 from weave_cli.router.store.database import Store

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from weave_cli.base.host_port import host_of, join_host_port
-from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.daemon.router_options import RouterOptions
 from weave_cli.host.system.own_addresses import find_default_source, is_own_address, list_external_ipv4
 from weave_cli.router.mesh.dialling.candidates import Candidate, Candidates

@@ -14,7 +14,7 @@ from typing import Final, Self
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.json_values import Json, JsonError
-from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.net.addresses import is_in_subnets, is_ipv6
 from weave_cli.net.private_addresses import PRIVATE_SUBNETS
 

@@ -17,12 +17,12 @@ from weave_cli.base.connection_failures import Failure
 from weave_cli.base.errors import UsageError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.json_values import Json, JsonError
-from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name, parse_peer_name
+from weave_cli.diagnosis.connections import format_failure
 from weave_cli.router.mesh.failure_detector import SILENCE_LIMIT_S
 from weave_cli.router.mesh.rate_limit import RateLimiter
 from weave_cli.router.mesh.rejections import Rejection
 from weave_cli.router.store.database import Store
-from weave_cli.router_api.report.connections import format_failure
 from weave_cli.router_api.report.mesh import RefusedHost, SilentPeer
 
 log = logging.getLogger(__name__)

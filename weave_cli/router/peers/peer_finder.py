@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Final
 
 from weave_cli.base.host_port import host_of, join_host_port
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.context import RouterContext
 from weave_cli.router.mesh.rate_limit import RateLimiter
 from weave_cli.router.mesh.whereabouts import Whereabouts

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.errors import LocalProtocolError
 from weave_cli.base.host_port import join_host_port
-from weave_cli.base.names import UNKNOWN_PEER, PeerName
+from weave_cli.base.peer_names import UNKNOWN_PEER, PeerName
 from weave_cli.daemon.tasks import align_timer
 from weave_cli.daemon.timers import Timer
 from weave_cli.host.netlink.ip_sockets import read_ip

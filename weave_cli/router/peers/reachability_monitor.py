@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable, Iterator, Set
 
 from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.host_port import split_host_port
-from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.daemon.timers import Timer
 from weave_cli.router.context import RouterContext

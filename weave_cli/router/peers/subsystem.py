@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import Protocol
 
 from weave_cli.base.host_port import join_host_port
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.daemon.tasks import run_until
 from weave_cli.host.system.host_names import refresh_copies
 from weave_cli.host.system.own_addresses import find_default_source, find_source
@@ -20,7 +20,7 @@ from weave_cli.router.datapath.subsystem import DataPathSubsystem
 from weave_cli.router.mesh import whereabouts
 from weave_cli.router.mesh.node import OTHER_ADDRESS_FEATURE, SOURCE_ADDRESS_FEATURE
 from weave_cli.router.peers import inquiry_messages
-from weave_cli.router.peers.admission import Admission
+from weave_cli.router.peers.admission import AllowedSources
 from weave_cli.router.peers.configured_peers import ConfiguredPeers
 from weave_cli.router.peers.inquiries import InquiryService
 from weave_cli.router.peers.listen_address import ListenAddress
@@ -82,9 +82,9 @@ class PeersSubsystem(Subsystem):
         )
         self.finder = PeerFinder(context, self.targets, router.is_invited)
         #: None with a password, which admits a host at any address.
-        self._admission: Admission | None = None
+        self._admission: AllowedSources | None = None
         if passwords is None:
-            self._admission = Admission(
+            self._admission = AllowedSources(
                 context,
                 lambda: self.contacts.list_remembered() | self.finder.list_remembered(),
                 datapath.core,

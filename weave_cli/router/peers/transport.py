@@ -14,7 +14,7 @@ from typing import Final
 from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_port import host_of, split_host_port
-from weave_cli.base.names import UNKNOWN_PEER, PeerName
+from weave_cli.base.peer_names import UNKNOWN_PEER, PeerName
 from weave_cli.daemon.descriptors import ACCEPT_BATCH, find_capacity, restore_backlog
 from weave_cli.daemon.rate_limited_log import RateLimitedLog
 from weave_cli.daemon.tasks import Tasks

@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple, Self
 
 from weave_cli.base.errors import RemoteProtocolError, UsageError
 from weave_cli.base.json_values import Json, JsonError, encode_compact
-from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.router.mesh.gossip import GossipData, Gossiper
 from weave_cli.router_api.placements import HostPlacements, format_host, parse_host
 

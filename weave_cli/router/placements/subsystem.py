@@ -10,7 +10,7 @@ from typing import Final
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.json_values import Json, JsonError
-from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.router.context import RouterContext, Subsystem
 from weave_cli.router.placements.channel import (
     CHANNEL,

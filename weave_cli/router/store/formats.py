@@ -9,9 +9,10 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any, Final
 
+from weave_cli.base.constants import MESH_PORT
 from weave_cli.base.host_port import move_port
 from weave_cli.base.json_values import Json
-from weave_cli.base.names import MESH_PORT, PeerName
+from weave_cli.base.peer_names import PeerName
 
 #: 0.10.0 did not store the network on which a Compose project had a name.
 ANY_NETWORK: Final = ""

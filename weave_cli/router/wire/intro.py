@@ -10,7 +10,7 @@ from typing import Final
 from weave_cli.base.connection_failures import Failure, FailureCode, PeerRejectedError
 from weave_cli.base.errors import RemoteProtocolError, UsageError
 from weave_cli.base.go_booleans import FALSE_VALUES, TRUE_VALUES
-from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name, parse_peer_name
+from weave_cli.base.peer_names import UNKNOWN_PEER, PeerName, format_peer_name, parse_peer_name
 from weave_cli.router.wire.gob_decode import decode_stream
 from weave_cli.router.wire.gob_encode import encode_stream
 from weave_cli.router.wire.gob_types import STRING, MapOf

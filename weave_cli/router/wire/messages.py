@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.wire.gob_decode import decode_stream
 from weave_cli.router.wire.gob_encode import encode_stream
 from weave_cli.router.wire.gob_types import BYTES, STRING, UINT

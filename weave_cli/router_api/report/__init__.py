@@ -1,1 +1,1 @@
-"""Types of the router's report, and functions that interpret it."""
+"""The types of the router's report; `diagnosis` interprets them."""

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import NotRequired, TypedDict
 
-from weave_cli.base.names import MESH_NETWORK
+from weave_cli.base.constants import MESH_NETWORK
 from weave_cli.router_api.container_records import ContainerData, Health
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import Final, TypedDict
 
-from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
+from weave_cli.base.constants import DOCKER_GATEWAY_BRIDGE
 from weave_cli.base.plurals import abbreviate, format_count
 
 

@@ -15,9 +15,9 @@ from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.commands import expose_actions as command
-from weave_cli.deploy.router_call import is_router_down
 from weave_cli.host.firewall.facts import Exposure
 from weave_cli.host.system.pending_exposures import read_pending
+from weave_cli.local.router_call import is_router_down
 from weave_cli.net.addresses import Cidr, parse_cidr, split_address_specs
 
 DOWN = "127.0.0.1:9"

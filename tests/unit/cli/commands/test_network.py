@@ -11,8 +11,8 @@ import pytest
 from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.reporter import FakeReporter
 from tests.fakes.router_http import CannedRouterApi
+from weave_cli.base.constants import SHARED_LABEL
 from weave_cli.base.interrupts import FINISHED, NOTHING
-from weave_cli.base.names import SHARED_LABEL
 from weave_cli.base.settings import read_settings
 from weave_cli.cli import root
 from weave_cli.cli.commands import network_actions

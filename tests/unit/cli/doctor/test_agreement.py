@@ -24,11 +24,11 @@ from weave_cli.cli.doctor import runner
 from weave_cli.cli.doctor.checks import daemons, devices, gateway
 from weave_cli.cli.doctor.findings import Verdict
 from weave_cli.deploy.host_state import Pending
+from weave_cli.diagnosis import summary
+from weave_cli.diagnosis.host_states import GONE_AFTER_S, HostCondition, list_hosts
 from weave_cli.router_api.network_copies import CopyState
 from weave_cli.router_api.placements import HostPlacements, format_host
-from weave_cli.router_api.report import summary
 from weave_cli.router_api.report.devices import DeviceProblemCode
-from weave_cli.router_api.report.host_states import GONE_AFTER_S, HostState, list_hosts
 from weave_cli.router_api.report.ipam import PauseCode
 from weave_cli.router_api.report.plugin_problems import EgressFault
 
@@ -83,10 +83,10 @@ _DEVICES = {
     DeviceProblemCode.MISSING_FILTERS: ("devices.filters", _remove_filters),
 }
 _HOSTS = {
-    HostState.NOT_RESPONDING: Sample("connections.absent", troubled_report(8)),
-    HostState.REFUSED: Sample("connections.absent", absent_host_report(refusal=WRONG_PASSWORD)),
-    HostState.GONE: Sample("connections.absent", absent_host_report(seconds=GONE_AFTER_S)),
-    HostState.SLOW: Sample("connections.overlay", troubled_report(8)),
+    HostCondition.NOT_RESPONDING: Sample("connections.absent", troubled_report(8)),
+    HostCondition.REFUSED: Sample("connections.absent", absent_host_report(refusal=WRONG_PASSWORD)),
+    HostCondition.GONE: Sample("connections.absent", absent_host_report(seconds=GONE_AFTER_S)),
+    HostCondition.SLOW: Sample("connections.overlay", troubled_report(8)),
 }
 _HOST2 = {"Name": name_of(2), "NickName": "host2", "IsLocal": False}
 _USER = _HOST2 | {"Container": "db", "Network": "shop", "IsRightful": False, "IsAutomatic": True}
@@ -162,7 +162,7 @@ _SAMPLES = [
         )
         for state in CopyState
     ),
-    *(_HOSTS[state] for state in HostState if state not in (HostState.OK, HostState.CONNECTING)),
+    *(_HOSTS[state] for state in HostCondition if state not in (HostCondition.OK, HostCondition.CONNECTING)),
 ]
 
 

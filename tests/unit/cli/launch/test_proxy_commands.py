@@ -3,7 +3,7 @@
 import pytest
 from click.testing import CliRunner
 
-from weave_cli.base.names import PROXY_SOCKET
+from weave_cli.base.constants import PROXY_SOCKET
 from weave_cli.cli.launch import proxy_commands
 
 _MOVED = "unix:///run/moved.sock"

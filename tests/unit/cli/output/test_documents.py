@@ -47,7 +47,7 @@ def report() -> dict[str, Any]:
 @pytest.fixture
 def api(api: CannedRouterApi, monkeypatch: pytest.MonkeyPatch, report: dict[str, Any]) -> CannedRouterApi:
     api.answers["GET /report"] = (200, json.dumps(report))
-    monkeypatch.setattr("weave_cli.deploy.status.is_plugin_listening", lambda: True)
+    monkeypatch.setattr("weave_cli.local.status.is_plugin_listening", lambda: True)
     return api
 
 
@@ -165,7 +165,7 @@ def test_status_without_router_still_shows_the_plugin(
     api: CannedRouterApi, monkeypatch: pytest.MonkeyPatch, capsys: Captured
 ) -> None:
     monkeypatch.setenv("WEAVE_HTTP_ADDR", "127.0.0.1:9")
-    monkeypatch.setattr("weave_cli.deploy.router_call.explain_unreachable", lambda *_: RouterError("gone"))
+    monkeypatch.setattr("weave_cli.local.router_call.explain_unreachable", lambda *_: RouterError("gone"))
     document = _run_json(["status"], capsys, status=1)
     assert document["data"]["router"] is None and document["data"]["plugin"] == {
         "driver": "weave",

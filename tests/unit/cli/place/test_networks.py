@@ -5,8 +5,8 @@ from contextlib import nullcontext
 import pytest
 
 from tests.unit.cli.place.helpers import cases, make_config
+from weave_cli.base.constants import ISOLATED_OPTION, MTU_OPTION, SHARED_LABEL
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import ISOLATED_OPTION, MTU_OPTION, SHARED_LABEL
 from weave_cli.cli.place import networks
 from weave_cli.cli.place.networks import Network, check_networks, list_networks, select_shared
 from weave_cli.net.container_isolation import ISOLATE_CONTAINERS

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.unit.cli.place.helpers import DB, NEAR, make_config, make_override, placed
-from weave_cli.base.names import PLACEMENT_LABEL
+from weave_cli.base.constants import PLACEMENT_LABEL
 from weave_cli.cli.place.compose import ProjectError
 from weave_cli.cli.place.yaml_edits import Document
 

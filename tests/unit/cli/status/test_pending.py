@@ -11,8 +11,8 @@ from pytest_mock import MockerFixture
 from rich.console import Console
 
 from tests.fakes.mesh_reports import mesh_report, name_of
+from weave_cli.base.constants import SWARM_SOCKET
 from weave_cli.base.fixes import decide
-from weave_cli.base.names import SWARM_SOCKET
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.status import pending
 from weave_cli.cli.status.host_table import draw_hosts

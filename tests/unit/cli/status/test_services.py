@@ -11,11 +11,11 @@ from tests.fakes.container_reports import make_container
 from tests.fakes.mesh_reports import mesh_report, name_of
 from tests.fakes.router_http import CannedRouterApi
 from weave_cli.cli import root
+from weave_cli.diagnosis.host_states import list_hosts
+from weave_cli.diagnosis.services import describe_losses
 from weave_cli.router.http.status_page import make_overview
 from weave_cli.router_api.container_records import Health
-from weave_cli.router_api.report.host_states import list_hosts
 from weave_cli.router_api.report.reports import Report
-from weave_cli.router_api.report.services import describe_losses
 
 Output = pytest.CaptureFixture[str]
 

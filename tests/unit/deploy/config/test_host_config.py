@@ -10,7 +10,7 @@ from weave_cli.base.settings import read_settings
 from weave_cli.deploy.config.extra_options import format_extra_options, parse_extra_options
 from weave_cli.deploy.config.host_config import HostConfig, read_config, write_config
 from weave_cli.deploy.config.launch_options import LaunchOptions
-from weave_cli.deploy.config.recovery import parse_command
+from weave_cli.deploy.config.lost_options import parse_command
 from weave_cli.deploy.config.values import (
     collect_values,
     expand_values,

@@ -6,8 +6,8 @@ import pytest
 
 from tests.fakes.docker_engine import FakeEngine, FakeImage
 from tests.fakes.reporter import FakeReporter
+from weave_cli.base.constants import CONTENT_LABEL, image_name
 from weave_cli.base.errors import DockerError
-from weave_cli.base.names import CONTENT_LABEL, image_name
 from weave_cli.base.settings import HOST_ROOT
 from weave_cli.deploy.image import builder, recipe
 from weave_cli.deploy.image.builder import (

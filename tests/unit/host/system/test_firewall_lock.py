@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from weave_cli.base.names import IPTABLES_LOCK
+from weave_cli.base.constants import IPTABLES_LOCK
 from weave_cli.host.system.firewall_lock import SHARED_LOCK, share_lock
 
 

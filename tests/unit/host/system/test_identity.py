@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import format_peer_name
+from weave_cli.base.peer_names import format_peer_name
 from weave_cli.host.system.identity import choose_peer_name, derive_peer_name
 
 

@@ -19,7 +19,7 @@ from weave_cli.base.settings import read_settings
 from weave_cli.cli.members.tokens import add_token
 from weave_cli.deploy.config.host_config import write_config
 from weave_cli.deploy.config.launch_options import LaunchOptions
-from weave_cli.deploy.config.recovery import find_config
+from weave_cli.deploy.config.lost_options import find_config
 from weave_cli.deploy.systemd import services
 from weave_cli.lifecycle.goals import apply_options
 from weave_cli.lifecycle.membership.enrolment import Enrolment
@@ -28,7 +28,7 @@ from weave_cli.router.members.storage import MemberFile
 
 @pytest.fixture(autouse=True)
 def without_services(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("weave_cli.deploy.config.recovery.add_daemons", lambda _, __, stored: stored)
+    monkeypatch.setattr("weave_cli.deploy.config.lost_options.add_daemons", lambda _, __, stored: stored)
     monkeypatch.setattr(services, "are_installed", lambda: False)
     monkeypatch.setattr("weave_cli.deploy.own_containers.find_volume", lambda client, _: str(client.state))
 

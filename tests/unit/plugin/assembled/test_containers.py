@@ -5,8 +5,8 @@ from unittest.mock import Mock
 import pytest
 
 from tests.fakes.docker_commands import RefusedError
+from weave_cli.base.constants import host_link
 from weave_cli.base.errors import DockerError
-from weave_cli.base.names import host_link
 from weave_cli.net.network_config import MULTICAST_FALLBACK_OPTION
 from weave_cli.plugin import lan_members
 
@@ -59,7 +59,7 @@ def test_the_address_of_a_running_container_is_refused_whichever_driver_it_uses(
 def test_a_full_subnet_takes_addresses_from_stopped_containers_unless_they_are_fixed(
     host, caplog, monkeypatch
 ):
-    monkeypatch.setattr("weave_cli.attach.addresses.table._SPARE_DIVISOR", 1)  # so small a subnet keeps none
+    monkeypatch.setattr("weave_cli.addresses.table._SPARE_DIVISOR", 1)  # so small a subnet keeps none
     host.launch()
     host.docker.create_network("small", "weavemesh", "10.40.0.0/30")
     host.docker.run("fixed", "small", ip="10.40.0.1")

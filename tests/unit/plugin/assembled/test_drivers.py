@@ -6,7 +6,7 @@ import socket
 import pytest
 
 from tests.fakes.docker_commands import RefusedError, send_request
-from weave_cli.base.names import SWARM_SOCKET
+from weave_cli.base.constants import SWARM_SOCKET
 
 BOTH = ["NetworkDriver", "IpamDriver"]
 CLUSTER_STORE = {"ClusterStore": "etcd://192.0.2.1:2379"}

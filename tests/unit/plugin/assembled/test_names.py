@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from weave_cli.base.names import PROJECT_LABEL
+from weave_cli.base.constants import PROJECT_LABEL
 from weave_cli.host.system.host_names import read_published_servers
 from weave_cli.router_api.container_records import parse_record
 from weave_cli.router_api.discovery import ONEOFF_LABEL, SERVICE_LABEL

@@ -2,7 +2,7 @@
 
 import pytest
 
-from weave_cli.base.names import PROJECT_LABEL
+from weave_cli.base.constants import PROJECT_LABEL
 from weave_cli.deploy.observation import read_default_networks
 from weave_cli.engine.attachments import list_attachments, list_driver_networks
 from weave_cli.plugin.compose_services import list_services

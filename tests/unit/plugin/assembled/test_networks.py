@@ -7,8 +7,8 @@ from unittest.mock import patch
 import pytest
 
 from tests.fakes.docker_commands import RefusedError
+from weave_cli.base.constants import ISOLATED_OPTION
 from weave_cli.base.errors import WeaveError
-from weave_cli.base.names import ISOLATED_OPTION
 from weave_cli.net.container_isolation import ISOLATE_CONTAINERS
 from weave_cli.router_api import network_calls
 from weave_cli.router_api.endpoints import ensure_isolated_network

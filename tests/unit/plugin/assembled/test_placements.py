@@ -9,7 +9,8 @@ from tests.fakes.docker_commands import RefusedError
 from tests.fakes.placements import make_placement
 from tests.unit.plugin.assembled.test_recovery import list_running
 from tests.unit.router.assembled.hosts import request
-from weave_cli.base.names import GUARD_LABEL, PLACEMENT_LABEL, PROJECT_LABEL, format_peer_name
+from weave_cli.base.constants import GUARD_LABEL, PLACEMENT_LABEL, PROJECT_LABEL
+from weave_cli.base.peer_names import format_peer_name
 from weave_cli.engine.restarts.failed_starts import AWAITS_PLACEMENTS
 from weave_cli.router_api.discovery import SERVICE_LABEL
 from weave_cli.router_api.placements import (

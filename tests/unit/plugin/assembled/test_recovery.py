@@ -7,7 +7,7 @@ import pytest
 
 from tests.fakes.docker_commands import RefusedError, send_request
 from tests.fakes.docker_daemon import MAX_EVENTS
-from weave_cli.base.names import LEAKS_CALL, host_link
+from weave_cli.base.constants import LEAKS_CALL, host_link
 from weave_cli.engine.restarts.reconnection import list_stranded, reconnect, start_if_due
 from weave_cli.router_api import endpoints
 

@@ -6,8 +6,8 @@ from functools import partial
 
 import pytest
 
-from weave_cli.attach.addresses.controller import Timing
-from weave_cli.base.names import PROJECT_LABEL
+from weave_cli.addresses.controller import Timing
+from weave_cli.base.constants import PROJECT_LABEL
 from weave_cli.router_api.discovery import ONEOFF_LABEL, SERVICE_LABEL
 
 

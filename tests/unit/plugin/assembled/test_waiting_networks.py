@@ -8,8 +8,14 @@ from dataclasses import replace
 import pytest
 
 from tests.fakes.docker_commands import RefusedError
+from weave_cli.base.constants import (
+    IP_RANGE_OPTION,
+    IPV6_OPTION,
+    ISOLATED_OPTION,
+    MTU_OPTION,
+    MULTICAST_OPTION,
+)
 from weave_cli.base.errors import RouterError
-from weave_cli.base.names import IP_RANGE_OPTION, IPV6_OPTION, ISOLATED_OPTION, MTU_OPTION, MULTICAST_OPTION
 from weave_cli.net.network_definition import Definition
 from weave_cli.plugin.journal import Journal
 from weave_cli.router.networks.acceptance import list_unaccepted_changes

@@ -13,9 +13,9 @@ import pytest
 
 from tests.fakes.docker_engine import FakeDocker, FakeEngine
 from tests.fakes.until import until
-from weave_cli.attach.registrar.router_monitor import RouterMonitor
 from weave_cli.plugin.failed_starts.container_restarter import ContainerRestarter
 from weave_cli.plugin.journal import Journal
+from weave_cli.registrar.router_monitor import RouterMonitor
 from weave_cli.router_api.responses import RouterInstance
 
 pytestmark = pytest.mark.unit

@@ -10,7 +10,7 @@ import pytest
 
 from tests.fakes.until import until
 from tests.unit.plugin.drivers import Host, running_drivers
-from weave_cli.attach.addresses.states import State
+from weave_cli.addresses.states import State
 from weave_cli.base.errors import RouterError
 from weave_cli.net.addresses import Cidr
 from weave_cli.router_api.aio import AsyncRouterClient

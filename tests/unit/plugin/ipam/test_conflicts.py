@@ -9,17 +9,17 @@ from unittest.mock import Mock
 import pytest
 
 from tests.unit.plugin.drivers import running_drivers
-from weave_cli.attach.addresses.states import State
+from weave_cli.addresses.states import State
 from weave_cli.base.clock import read_steady
+from weave_cli.base.constants import guest_link
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import guest_link
 
 
 @pytest.fixture
 def clock(monkeypatch: pytest.MonkeyPatch) -> Mock:
     """Stop the address runner's clock, so that an address stays busy however slow the machine is."""
     stopped = Mock(return_value=read_steady())
-    monkeypatch.setattr("weave_cli.attach.addresses.runner.read_steady", stopped)
+    monkeypatch.setattr("weave_cli.addresses.runner.read_steady", stopped)
     return stopped
 
 

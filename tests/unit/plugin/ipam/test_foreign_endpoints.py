@@ -6,8 +6,8 @@ from contextlib import closing
 import pytest
 
 from tests.fakes.docker_engine import FakeDocker, FakeEngine
-from weave_cli.attach.addresses.states import Trigger
-from weave_cli.attach.addresses.table import AddressTable, ContainerAddress
+from weave_cli.addresses.states import Trigger
+from weave_cli.addresses.table import AddressTable, ContainerAddress
 from weave_cli.base.errors import DockerError
 from weave_cli.engine.restarts.failed_starts import failed_without_plugin
 from weave_cli.net.addresses import parse_cidr

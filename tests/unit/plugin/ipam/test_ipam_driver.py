@@ -9,7 +9,7 @@ import pytest
 
 from tests.fakes.until import until
 from tests.unit.plugin.drivers import POOL, running_drivers
-from weave_cli.attach.addresses.states import State, Trigger
+from weave_cli.addresses.states import State, Trigger
 from weave_cli.base.errors import RouterError, UsageError
 from weave_cli.net.addresses import parse_address, parse_cidr
 from weave_cli.router_api.aio import ROUTER_NOT_RUNNING
@@ -178,7 +178,7 @@ async def test_subnet_outside_the_allocation_range_is_explained(tmp_path: Path) 
 async def test_kept_addresses_are_released_when_no_others_are_free(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("weave_cli.attach.addresses.grants._PEER_RESPONSE_S", 0.05)
+    monkeypatch.setattr("weave_cli.addresses.grants._PEER_RESPONSE_S", 0.05)
 
     async with running_drivers(tmp_path) as host:
         host.router.owned["10.32.0.7"] = [parse_cidr("10.32.0.7/12")]

@@ -10,8 +10,8 @@ import pytest
 
 from tests.fakes.docker_engine import FakeContainer, FakeDocker, FakeEngine
 from tests.fakes.virtual_time import VirtualTimeLoop
-from weave_cli.attach.addresses.states import State
-from weave_cli.attach.addresses.table import AddressTable, ContainerAddress
+from weave_cli.addresses.states import State
+from weave_cli.addresses.table import AddressTable, ContainerAddress
 from weave_cli.base.errors import DockerError, UsageError
 from weave_cli.base.settings import read_settings
 from weave_cli.engine.restarts.failed_starts import failed_without_plugin

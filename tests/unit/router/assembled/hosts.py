@@ -20,8 +20,9 @@ import dns.rcode
 
 from tests.fakes import assembled_routers
 from tests.unit.router.assembled.kernel import Kernel, current_kernel, install_kernel
+from weave_cli.base.constants import DISCOVERY_SOCKET
 from weave_cli.base.host_port import parse_host_port
-from weave_cli.base.names import DISCOVERY_SOCKET, format_peer_name
+from weave_cli.base.peer_names import format_peer_name
 from weave_cli.base.secret_files import MEMBERS_FILE, write_secret_file
 from weave_cli.net.host_keys import SEED_SIZE, HostKey
 from weave_cli.net.join_messages import JoinRequest, frame_join_message, open_response, seal_request

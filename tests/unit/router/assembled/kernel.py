@@ -9,8 +9,8 @@ from contextvars import ContextVar
 from functools import partial
 from types import SimpleNamespace
 
+from weave_cli.base.constants import BRIDGE
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import BRIDGE
 from weave_cli.host.devices.bridge_addresses import BridgeAddress
 from weave_cli.host.netlink.route_conflicts import RouteConflictError
 from weave_cli.host.network import HostNetwork

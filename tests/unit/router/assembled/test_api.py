@@ -6,10 +6,10 @@ import socket
 import pytest
 
 from tests.unit.router.assembled.hosts import ApiError, find_devices, request, settle
+from weave_cli.base.constants import TEST_DEVICE
 from weave_cli.base.errors import HostError, RouterError
-from weave_cli.base.names import TEST_DEVICE
 from weave_cli.base.settings import read_settings
-from weave_cli.deploy.router_call import call_router
+from weave_cli.local.router_call import call_router
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.router.http import access, server, status_page, subsystem
 from weave_cli.router_api.network_calls import accept_network

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from tests.unit.router.assembled.hosts import eventually, settle
-from weave_cli.base.names import IPV6_OPTION
+from weave_cli.base.constants import IPV6_OPTION
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.ipv6 import MIN_IPV6_MTU
 from weave_cli.net.overlays import IPV6_OVERHEAD, VXLAN_OVERHEAD

@@ -8,8 +8,8 @@ from tests.unit.router.assembled.hosts import ApiError, eventually, settle
 from tests.unit.router.assembled.test_only_networks import launch_pair
 from weave_cli.cli.doctor.checks.connections import check_connections
 from weave_cli.cli.doctor.checks.leftover_services import find_leftover_services
-from weave_cli.router_api.report.host_states import list_hosts
-from weave_cli.router_api.report.summary import list_local_problems
+from weave_cli.diagnosis.host_states import list_hosts
+from weave_cli.diagnosis.summary import list_local_problems
 
 _JOIN = "'weave launch --join TOKEN --only-networks edge'"
 

@@ -7,7 +7,7 @@ import pytest
 
 from tests.fakes.names import lookup
 from tests.unit.router.assembled.hosts import ApiError, eventually, find_devices, settle
-from weave_cli.base.names import IPV6_OPTION
+from weave_cli.base.constants import IPV6_OPTION
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.router.networks.subsystem import FREE_BLOCKS
 

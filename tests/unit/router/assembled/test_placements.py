@@ -9,16 +9,16 @@ from tests.fakes.placements import make_placement
 from tests.unit.router.assembled.hosts import ApiError, eventually, settle
 from tests.unit.router.assembled.test_only_networks import launch_pair
 from weave_cli.base.json_values import Json
+from weave_cli.diagnosis.host_states import list_hosts
+from weave_cli.diagnosis.placements import list_placement_problems, read_placements
+from weave_cli.diagnosis.services import list_services
+from weave_cli.diagnosis.summary import list_local_problems
 from weave_cli.router.datapath.overlay_connections import OverlayConnections
 from weave_cli.router.mesh.channels import GOSSIP_INTERVAL_S
 from weave_cli.router.mesh.gossip import Latest
 from weave_cli.router.placements.channel import MAX_ENTRY_BYTES, Update
 from weave_cli.router_api.compose_services import ComposeService, format_services
 from weave_cli.router_api.placements import CutOff, PlacedService, Source, format_placement, parse_host
-from weave_cli.router_api.report.host_states import list_hosts
-from weave_cli.router_api.report.placements import list_placement_problems, read_placements
-from weave_cli.router_api.report.services import list_services
-from weave_cli.router_api.report.summary import list_local_problems
 
 _DB = make_placement("db")
 

@@ -7,13 +7,13 @@ import pytest
 from tests.advice import decided
 from tests.unit.router.assembled.hosts import ApiError, eventually
 from tests.unit.router.assembled.test_absent_members import reinstall
-from weave_cli.router_api.report.host_evidence import collect_evidence
-from weave_cli.router_api.report.host_states import HostState, list_hosts
-from weave_cli.router_api.report.reinstalled_hosts import find_takeover_hint
+from weave_cli.diagnosis.host_evidence import collect_evidence
+from weave_cli.diagnosis.host_states import HostCondition, list_hosts
+from weave_cli.diagnosis.reinstalled_hosts import find_takeover_hint
 
 
 def list_refused(host):
-    return [other for other in list_hosts(host.report()) if other.state is HostState.REFUSED]
+    return [other for other in list_hosts(host.report()) if other.state is HostCondition.REFUSED]
 
 
 async def launch_another_mesh(mesh, server):

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from tests.fakes.until import until
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.host.devices.wireguard import Tunnel
 from weave_cli.host.network import HostNetwork
 from weave_cli.net.overlays import TunnelPeer

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.datapath.withdrawals import MacsByVni, Withdrawal, WithdrawalChannel, decode_withdrawal
 from weave_cli.router.mesh.gossip import GossipData
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.fakes.records import make_record
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.discovery.messages import Listing, Topic, Unchanged, decode_message
 from weave_cli.router.discovery.publisher import Publisher
 from weave_cli.router.discovery.subscription import Subscription

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from tests.fakes.directory import FakeDirectory
-from weave_cli.base.names import PeerName, parse_peer_name
+from weave_cli.base.peer_names import PeerName, parse_peer_name
 from weave_cli.net.addresses import parse_address
 from weave_cli.router.dns.registry.entries import NameEntry
 from weave_cli.router.dns.registry.gossip import NameGossip, decode_message, encode_message

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from weave_cli.base.names import TEST_GROUP, TEST_PORT
+from weave_cli.base.constants import TEST_GROUP, TEST_PORT
 from weave_cli.net.addresses import parse_address
 from weave_cli.net.packets import internet_checksum
 from weave_cli.router.echo.echo_host import EchoHost

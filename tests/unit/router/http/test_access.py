@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from pytest_mock import MockerFixture
 
-from tests.fakes.api_router import US, ApiRouter, running
+from tests.fakes.real_router import US, ApiRouter, running
 from tests.fakes.until import until
 from weave_cli.base.control_socket import TcpChanges, control_socket
 from weave_cli.base.errors import HostError, RouterError

@@ -9,7 +9,7 @@ from pathlib import Path
 import aiohttp
 import pytest
 
-from tests.fakes.api_router import THEM, US, ApiRouter, running
+from tests.fakes.real_router import THEM, US, ApiRouter, running
 from tests.fakes.records import make_record
 from tests.fakes.until import until
 from weave_cli.base.errors import HostError, StoreError
@@ -209,7 +209,7 @@ async def test_container_records_are_put_listed_reported_and_removed(path: Path)
 
 async def test_connection_attributes_are_escaped(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     attributes = {"name": "sleeve", "why": "waiting for UDP heartbeat from a\x1b]0;title\x07", "mtu": 1400}
-    monkeypatch.setattr("tests.fakes.api_router._Connections.attributes", lambda *_: attributes)
+    monkeypatch.setattr("tests.fakes.real_router._Connections.attributes", lambda *_: attributes)
     router = ApiRouter(path)
     router.meet(encode_peers([Peer(name=THEM, nickname="a", uid=2, version=1)]), nickname="a")
     async with running(router) as request:

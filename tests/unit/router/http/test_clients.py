@@ -6,7 +6,7 @@ import asyncio
 from pathlib import Path
 from typing import Any
 
-from tests.fakes.api_router import ApiRouter, running
+from tests.fakes.real_router import ApiRouter, running
 from tests.fakes.until import until
 from weave_cli.base.escaping import escape_line
 from weave_cli.daemon.supervision import supervise

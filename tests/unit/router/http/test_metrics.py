@@ -8,7 +8,7 @@ from pathlib import Path
 import aiohttp
 from prometheus_client.parser import text_string_to_metric_families
 
-from tests.fakes.api_router import ApiRouter, running
+from tests.fakes.real_router import ApiRouter, running
 from tests.unit.router.http.recorded import RECORDED
 from weave_cli.router.http.metrics import metrics
 from weave_cli.router.http.server import ApiServer

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from tests.fakes.api_router import US, ApiRouter, running
+from tests.fakes.real_router import US, ApiRouter, running
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.http.server import ApiServer
 

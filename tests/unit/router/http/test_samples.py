@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from tests.fakes.api_router import THEM, US, ApiRouter, running
+from tests.fakes.real_router import THEM, US, ApiRouter, running
 from tests.vectors.load import load
 from weave_cli import __version__
 from weave_cli.router.mesh.peers import Peer, TopologyLink

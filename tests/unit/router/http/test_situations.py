@@ -10,7 +10,7 @@ import pytest
 from tests.fakes.allocators import FakeAllocatorMesh, FakePeer
 from tests.fakes.mesh_reports import mesh_report
 from tests.vectors.load import load
-from weave_cli.base.names import format_peer_name
+from weave_cli.base.peer_names import format_peer_name
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.http import status_text
 from weave_cli.router.ipam.reporting import report_addresses

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.fakes.mesh_reports import mesh_report, name_of
-from weave_cli.base.names import IPV6_OPTION
+from weave_cli.base.constants import IPV6_OPTION
 from weave_cli.net.addresses import parse_any_cidr
 from weave_cli.net.network_definition import Definition
 from weave_cli.router.http.status_page import make_overview

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
-from tests.fakes.api_router import US as ROUTER
-from tests.fakes.api_router import ApiRouter
+from tests.fakes.real_router import US as ROUTER
+from tests.fakes.real_router import ApiRouter
 from weave_cli.net.addresses import Range, parse_cidr
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.net.network_definition import Definition

@@ -8,7 +8,7 @@ from typing import Any, cast
 
 from tests.fakes.allocator_parts import NoLease
 from tests.fakes.allocators import FakeJournal
-from weave_cli.base.names import PeerName, parse_peer_name
+from weave_cli.base.peer_names import PeerName, parse_peer_name
 from weave_cli.net.addresses import Cidr, Range, parse_address, parse_cidr
 from weave_cli.router.ipam.address_pool import AddressPool, SavedState
 from weave_cli.router.ipam.operation_queue import OperationQueue

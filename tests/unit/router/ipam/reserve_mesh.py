@@ -1,7 +1,7 @@
 """Allocators with reserves, of which the first owns the whole range."""
 
 from tests.fakes.allocators import FakeAllocatorMesh
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Cidr, parse_cidr
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.reserves import Reserves

@@ -4,7 +4,7 @@ import pytest
 
 from tests.fakes.allocators import FakeJournal
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import UNKNOWN_PEER, PeerName
+from weave_cli.base.peer_names import UNKNOWN_PEER, PeerName
 from weave_cli.net.addresses import Cidr, Range, parse_cidr
 from weave_cli.router.ipam.address_pool import AddressPool, OwnedAddresses, SavedState
 from weave_cli.router.ipam.ring import Entry, Ring

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Range
 from weave_cli.router.ipam.election import Claims, Consensus, NodeId, ProposalId
 from weave_cli.router.ipam.messages import State, decode_state, encode_state

@@ -6,7 +6,7 @@ import pytest
 
 from tests.fakes.allocators import FakeAllocatorMesh, FakePeer
 from weave_cli.base.errors import RemoteProtocolError, RouterError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Cidr, Range, parse_address, parse_cidr
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.address_pool import SavedState

@@ -8,7 +8,7 @@ import pytest
 
 from tests.fakes.allocators import FakeAllocatorMesh, FakePeer
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Range, parse_address, parse_cidr
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.allocator import Allocator

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from tests.vectors.load import load
-from weave_cli.base.names import PeerName, parse_peer_name
+from weave_cli.base.peer_names import PeerName, parse_peer_name
 from weave_cli.router.ipam.election import Claims, Consensus, NodeId, ProposalId
 
 

@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 import pytest
 
 from tests.fakes.allocators import FakeAllocatorMesh, FakePeer
-from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.election import Election, NodeId
 from weave_cli.router.ipam.messages import decode_state

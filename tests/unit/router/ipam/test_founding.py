@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Range
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.founding import Announcements, Founding, decode_announcements

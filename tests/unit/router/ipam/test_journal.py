@@ -11,7 +11,7 @@ import pytest
 from tests.fakes.allocators import FakeAllocatorMesh, FakeJournal, FakePeer
 from tests.fakes.router_disk import JournalStore
 from weave_cli.base.errors import StoreError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Cidr, Range, parse_cidr
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.address_pool import OwnedAddresses, SavedState

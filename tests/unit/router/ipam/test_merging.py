@@ -10,7 +10,7 @@ import pytest
 from tests.fakes.allocators import FakeAllocatorMesh
 from weave_cli.base.connection_failures import MergeObstacle, PeerRejectedError
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.merge.channel import Merging
 from weave_cli.router.ipam.merge.messages import MAX_LEVEL, Kind, Message, decode_message, encode_message

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from tests.fakes.allocators import FakeAllocatorMesh, FakePeer
 from tests.vectors.load import load
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.net.addresses import Range, format_address, parse_address
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.election import Claims, ProposalId

@@ -13,7 +13,7 @@ import pytest
 from tests.fakes.allocators import FakeAllocatorMesh, FakePeer
 from tests.unit.router.ipam.builders import entries
 from tests.vectors.load import load
-from weave_cli.base.names import PeerName, parse_peer_name
+from weave_cli.base.peer_names import PeerName, parse_peer_name
 from weave_cli.net.addresses import Cidr, Range, format_address, parse_address, parse_cidr
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.allocator import Allocator

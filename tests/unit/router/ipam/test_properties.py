@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Range
 from weave_cli.router.ipam.free_space import FreeSpace, biggest_block, subtract_ranges
 from weave_cli.router.ipam.ring import Entry, Ring, join_ranges

@@ -9,7 +9,7 @@ import pytest
 from tests.unit.router.ipam.builders import entries
 from tests.vectors.load import load
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName, parse_peer_name
+from weave_cli.base.peer_names import PeerName, parse_peer_name
 from weave_cli.net.addresses import Range, parse_address, parse_cidr
 from weave_cli.router.ipam.free_space import FreeSpace, biggest_block
 from weave_cli.router.ipam.ring import Entry, Ring, join_ranges

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.router_disk import JournalStore
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Range, parse_cidr
 from weave_cli.router.ipam.ring import Ring
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.host_keys import HostKey
 from weave_cli.router.members.roster import Roster
 

@@ -6,7 +6,7 @@ import pytest
 
 from tests.unit.router.members.meshes import make_mesh
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.members.channel import MemberChannel, Update, decode_update
 
 _US, _THEM = PeerName(1), PeerName(2)

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.base.secret_files import write_secret_file
 from weave_cli.net.host_keys import HostKey
 from weave_cli.net.join_messages import JoinRequest, Refusal

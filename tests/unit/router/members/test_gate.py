@@ -12,7 +12,7 @@ import pytest
 from tests.unit.router.members.meshes import make_mesh
 from weave_cli.base.connection_failures import FailureCode
 from weave_cli.base.errors import RemoteProtocolError, RouterError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.members.channel import MemberChannel, Update, decode_update
 from weave_cli.router.members.gate import MemberGate
 from weave_cli.router.members.listing import list_members, plan_revocation

@@ -7,7 +7,7 @@ import pytest
 
 from tests.fakes.directory import FakeDirectory
 from tests.unit.router.members.meshes import make_mesh
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.host_keys import HostKey
 from weave_cli.router.members.listing import list_members, plan_revocation
 from weave_cli.router.members.roster import Roster

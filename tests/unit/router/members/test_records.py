@@ -4,7 +4,13 @@ import pytest
 
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.net.host_keys import HostKey
-from weave_cli.router.members.records import MAX_ADDRESSES, MAX_NICKNAME, Record, parse_record, sign_record
+from weave_cli.router.members.records import (
+    MAX_ADDRESSES,
+    MAX_NICKNAME,
+    MemberRecord,
+    parse_record,
+    sign_record,
+)
 
 _KEY = HostKey(bytes(32))
 _DIGEST = "ab" * 32
@@ -49,7 +55,7 @@ def test_text_that_is_no_record_is_refused():
 
 
 def test_a_kind_from_a_later_release_is_not_an_error():
-    assert type(parse("later")) is Record
+    assert type(parse("later")) is MemberRecord
 
 
 def test_long_values_are_cut():

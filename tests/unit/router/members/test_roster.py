@@ -6,7 +6,7 @@ from itertools import pairwise
 import pytest
 
 from tests.unit.router.members.meshes import make_mesh
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.host_keys import HostKey
 from weave_cli.router.members import roster
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from tests.fakes.mesh_nodes import features_of, make_node
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.events import MeshEvent
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.mesh.peers import Peer, TopologyLink

@@ -6,7 +6,7 @@ import pytest
 
 from tests.fakes.gossip import FakeWordChannel
 from weave_cli.base.errors import LocalProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.channels import Channels
 from weave_cli.router.mesh.local_peer import LocalConnection, LocalPeer
 from weave_cli.router.mesh.outbox import Outbox

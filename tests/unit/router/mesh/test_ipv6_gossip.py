@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.ipv6_notice import Ipv6Notice
 from weave_cli.router.mesh.name_conflicts import NameConflict, decode_conflicts, encode_conflicts
 

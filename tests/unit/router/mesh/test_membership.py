@@ -20,7 +20,7 @@ from tests.unit.router.mesh.node_driver import (
     topology_message,
 )
 from weave_cli.base.connection_failures import Failure
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.events import Dial, RoutesChanged
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.mesh.peers import Peer

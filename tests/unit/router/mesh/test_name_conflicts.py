@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.gossip import GossipData
 from weave_cli.router.mesh.name_conflicts import (
     EXPIRY_S,

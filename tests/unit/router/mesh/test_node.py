@@ -17,7 +17,7 @@ from tests.unit.router.mesh.node_driver import (
 )
 from weave_cli.base.connection_failures import SELF_CONNECTION, Failure, FailureCode, PeerRejectedError
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.dialling.schedule import DirectTarget
 from weave_cli.router.mesh.events import CloseConnection, DataPending, Dial, PeersForgotten, RoutesChanged
 from weave_cli.router.mesh.gossip import Gossiper

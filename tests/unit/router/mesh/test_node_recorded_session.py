@@ -8,7 +8,7 @@ import pytest
 
 from tests.fakes.mesh_nodes import features_of, make_node
 from tests.vectors.load import load
-from weave_cli.base.names import PeerName, parse_peer_name
+from weave_cli.base.peer_names import PeerName, parse_peer_name
 from weave_cli.router.mesh.events import CloseConnection
 from weave_cli.router.wire.messages import Tag
 

@@ -3,7 +3,7 @@ from __future__ import annotations
 import pytest
 
 from tests.fakes.gossip import words
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.outbox import Outbox
 from weave_cli.router.wire.messages import Gossip, Tag, decode_gossip
 

@@ -7,7 +7,7 @@ import pytest
 
 from tests.vectors.load import load
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.router.mesh.local_peer import LocalPeer
 from weave_cli.router.mesh.peers import MAX_PEERS, MAX_VERSION, Peer, PeerTable, TopologyLink
 from weave_cli.router.mesh.topology_codec import decode_peers

@@ -9,7 +9,7 @@ import pytest
 from tests.fakes.mesh_nodes import features_of
 from tests.unit.router.mesh.node_driver import US, add, events, make_peer, new_node, topology_message
 from weave_cli.base.connection_failures import Failure, FailureCode
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.dialling.candidates import MemberAddresses
 from weave_cli.router.mesh.dialling.schedule import DirectTarget
 from weave_cli.router.mesh.events import Dial

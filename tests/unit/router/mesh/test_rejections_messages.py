@@ -7,7 +7,7 @@ import pytest
 from tests.unit.router.mesh.node_driver import add, new_node
 from weave_cli.base.connection_failures import Failure, FailureCode, MergeObstacle, MeshSide, MeshSides
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.rejections import CHANNEL, Rejections, explain_address_conflict
 from weave_cli.router.wire.messages import Tag, decode_gossip
 

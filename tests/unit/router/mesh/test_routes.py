@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from tests.vectors.load import load
-from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.router.mesh.peers import Peer, PeerTable, TopologyLink
 from weave_cli.router.mesh.routes import Routes
 

@@ -8,7 +8,7 @@ from collections import Counter, deque
 from hypothesis import given
 from hypothesis import strategies as st
 
-from weave_cli.base.names import UNKNOWN_PEER, PeerName
+from weave_cli.base.peer_names import UNKNOWN_PEER, PeerName
 from weave_cli.router.mesh.peers import Peer, PeerTable, TopologyLink
 from weave_cli.router.mesh.routes import Routes
 

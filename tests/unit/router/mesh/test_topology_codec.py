@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from tests.fakes.mesh_nodes import make_node
 from tests.vectors.load import load
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName, format_peer_name, pack_peer_name, unpack_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name, pack_peer_name, unpack_peer_name
 from weave_cli.router.mesh.peers import Peer, PeerTable, TopologyLink
 from weave_cli.router.mesh.topology import TopologyData, topology_features
 from weave_cli.router.mesh.topology_codec import decode_peers, encode_peers, write_entries

@@ -6,7 +6,7 @@ import json
 
 from tests.fakes.mesh_nodes import make_node
 from weave_cli.base.connection_failures import Failure, FailureCode
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.dialling.candidates import Candidate, Candidates
 from weave_cli.router.mesh.events import Dial
 from weave_cli.router.mesh.whereabouts import Whereabouts

@@ -12,7 +12,7 @@ from weave_cli.router.networks.arbiter import NetworkArbiter
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.host_reports import HostReport, HostReports, ReportUpdate
 from weave_cli.router.networks.messages import NetworkUpdate
-from weave_cli.router_api.network_copies import Copy, CopyState, Member
+from weave_cli.router_api.network_copies import ConnectedContainer, Copy, CopyState
 
 NOW = 1_800_000_000
 OURS = Definition(version=(NOW - 3600) * 1000, origin=(NOW - 3600) * 1000, subnet="10.32.1.0/24")
@@ -40,7 +40,7 @@ class Host:
         self.arbiter = NetworkArbiter(US, self.channel, self.reports, lambda: [US, A], self.now)
 
     def use(self, how):
-        running = (Member("web"),) if how == "running" else ()
+        running = (ConnectedContainer("web"),) if how == "running" else ()
         self.arbiter.copies = {"shop": Copy(CopyState.READY, OURS.version, (), running, how == "stopped")}
         self.channel.set_ours([derive_isolated_network("name:shop").vni] if running else [], self.now)
 

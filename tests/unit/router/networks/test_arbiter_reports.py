@@ -10,10 +10,10 @@ from tests.unit.router.networks.updates import A
 from weave_cli.net.network_definition import fingerprint
 from weave_cli.net.networks import derive_isolated_network
 from weave_cli.router.networks.messages import NetworkUpdate, Presence
-from weave_cli.router_api.network_copies import Copy, CopyState, Member
+from weave_cli.router_api.network_copies import ConnectedContainer, Copy, CopyState
 
 _VNI = derive_isolated_network("name:shop").vni
-_RUNNING = (Member("web"),)
+_RUNNING = (ConnectedContainer("web"),)
 
 
 def start(how):

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from tests.unit.router.networks.nodes import Node
 from tests.unit.router.networks.updates import NOW, US, A, B, encode_update
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.network_definition import MAX_NETWORKS, MAX_VERSION, TOMBSTONE_S, Definition
 from weave_cli.router.networks.messages import NetworkUpdate, Presence, decode_update
 

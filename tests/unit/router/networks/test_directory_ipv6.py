@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from tests.unit.router.networks.directories import Router
+from weave_cli.base.constants import IPV6_OPTION, MTU_OPTION
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import IPV6_OPTION, MTU_OPTION
 from weave_cli.net.ipv6 import MIN_IPV6_MTU
 from weave_cli.router_api.shared_networks import NetworkRequest
 

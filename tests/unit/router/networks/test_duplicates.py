@@ -13,13 +13,13 @@ from tests.fakes.mesh_reports import mesh_report
 from tests.unit.router.networks.updates import US, A
 from weave_cli.cli.doctor.checks.duplicates import explain_duplicate
 from weave_cli.cli.doctor.findings import Verdict
+from weave_cli.diagnosis.summary import list_duplicate_problems, reach_verdict
 from weave_cli.net.addresses import parse_address, parse_any_address, parse_cidr
 from weave_cli.net.network_definition import Definition
 from weave_cli.router.dns.records.table import RecordTable, StoredRecord
 from weave_cli.router.networks import duplicate_monitor
 from weave_cli.router.networks.duplicates import list_overlaps, list_suspects
 from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord
-from weave_cli.router_api.report.summary import list_duplicate_problems, reach_verdict
 
 SHOP = Definition(version=1, subnet="10.60.1.0/24", allocated_from="10.32.8.0/24")
 IP = "10.60.1.1"

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Range, parse_cidr
 from weave_cli.net.network_definition import Definition
 from weave_cli.router.networks.former_blocks import FormerBlocks

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 import pytest
 
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.networks import host_reports
 from weave_cli.router.networks.host_reports import HostReport, HostReports, ReportUpdate
 

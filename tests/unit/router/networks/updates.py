@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.gossip import GossipData
 from weave_cli.router.networks.messages import NetworkUpdate, Presence, decode_update
 

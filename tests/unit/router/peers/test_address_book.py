@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.peers.address_book import AddressBook, Neighbour
 
 

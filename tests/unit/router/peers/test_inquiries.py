@@ -10,7 +10,7 @@ import pytest
 
 from tests.fakes.inquiry_service import make_inquiry_service
 from weave_cli.base.errors import HostError, RemoteProtocolError, UsageError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.gossip import GossipData
 from weave_cli.router.peers import inquiries
 from weave_cli.router.peers.inquiries import InquiryService

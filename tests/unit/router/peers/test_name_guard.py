@@ -8,7 +8,7 @@ import pytest
 from tests.fakes.directory import NullChannel
 from tests.fakes.mesh_nodes import features_of
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.name_conflicts import EarlierConnection
 from weave_cli.router.peers import name_guard
 from weave_cli.router.peers.name_guard import NameGuard

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.peers.name_history import (
     NameHistory,
     find_replacement,

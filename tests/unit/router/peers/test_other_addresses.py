@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.peers.other_addresses import OtherAddresses
 
 HOME, OTHER = PeerName(2), PeerName(3)

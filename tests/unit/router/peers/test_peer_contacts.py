@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from weave_cli.base.connection_failures import Failure
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.peers.peer_contacts import PeerContacts, UnreachablePeer
 from weave_cli.router.store.database import Store
 

@@ -13,7 +13,7 @@ from tests.fakes.loopback_mesh import clock, connected_peers
 from tests.fakes.until import until
 from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.daemon.rate_limited_log import RateLimitedLog
 from weave_cli.host.system.tcp_info import Silence
 from weave_cli.router.mesh.failure_detector import choose_idle_s

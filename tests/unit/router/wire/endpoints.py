@@ -10,7 +10,7 @@ import pytest
 
 from tests.vectors.load import load
 from weave_cli.base.connection_failures import FailureCode
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.wire.connection import Closed, Introduced, WireConnection, WireEvent
 from weave_cli.router.wire.frames import frame_message
 from weave_cli.router.wire.intro import Features

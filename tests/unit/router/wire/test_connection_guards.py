@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from weave_cli.base.errors import LocalProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.wire.connection import Introduced, WireConnection
 from weave_cli.router.wire.frames import frame_message
 from weave_cli.router.wire.intro import Features

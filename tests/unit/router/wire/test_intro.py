@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from tests.vectors.load import load
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.wire.gob_encode import encode_stream
 from weave_cli.router.wire.gob_types import STRING, UINT
 from weave_cli.router.wire.intro import Features, negotiate_version

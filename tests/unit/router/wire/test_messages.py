@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from tests.vectors.load import load
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName, parse_peer_name
+from weave_cli.base.peer_names import PeerName, parse_peer_name
 from weave_cli.router.wire.gob_encode import encode_stream
 from weave_cli.router.wire.gob_types import BYTES, STRING, UINT
 from weave_cli.router.wire.messages import (

@@ -18,13 +18,13 @@ from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, note, ok, warning
 from weave_cli.cli.framework.arguments import list_option_values
 from weave_cli.deploy.config import flags
+from weave_cli.diagnosis.advice import advise_on_refused_change
+from weave_cli.diagnosis.decisions import advise_on_encryption
 from weave_cli.engine.container_values import OurContainer
 from weave_cli.host.devices.wanted_filters import Purpose
 from weave_cli.host.system.tcp_owner import find_tcp_program
 from weave_cli.net.addresses import is_loopback
 from weave_cli.net.proxy_listeners import parse_listen_address
-from weave_cli.router_api.report.advice import advise_on_refused_change
-from weave_cli.router_api.report.decisions import advise_on_encryption
 from weave_cli.router_api.report.reports import RefusedProgram
 from weave_cli.router_api.sync import RouterClient
 

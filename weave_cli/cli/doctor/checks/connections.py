@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from weave_cli.attach.smaller_mtus import find_smaller_mtus
 from weave_cli.base.durations import describe_duration
 from weave_cli.base.escaping import quote_argument
 from weave_cli.base.fixes import Safe, advise, decide, paste
@@ -16,18 +15,14 @@ from weave_cli.cli.doctor.checks.outages import check_outages
 from weave_cli.cli.doctor.checks.shortcut import check_shortcut
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
-from weave_cli.host.devices.bridge import read_bridge
-from weave_cli.host.devices.port_mtus import read_network_mtu
-from weave_cli.host.netlink.routes import read_underlay_mtu
-from weave_cli.net.overlays import IPV6_OVERHEAD, VXLAN_OVERHEAD, WIREGUARD_OVERHEAD
-from weave_cli.router_api.report.advice import (
+from weave_cli.diagnosis.advice import (
     NO_ADDRESS_FAMILY,
     advise_on_mtu,
     advise_on_ports,
     advise_on_slowdown,
     explain_failure,
 )
-from weave_cli.router_api.report.connections import (
+from weave_cli.diagnosis.connections import (
     find_failure,
     find_fallback,
     find_live_connections,
@@ -35,13 +30,18 @@ from weave_cli.router_api.report.connections import (
     find_slowdown,
     is_self,
 )
-from weave_cli.router_api.report.host_states import CONNECT_S, Host, HostState, list_hosts
-from weave_cli.router_api.report.lower_mtu import list_black_holes
+from weave_cli.diagnosis.host_states import CONNECT_S, Host, HostCondition, list_hosts
+from weave_cli.diagnosis.lower_mtu import list_black_holes
+from weave_cli.diagnosis.services import describe_losses
+from weave_cli.diagnosis.slow_paths import explain_sleeve
+from weave_cli.host.devices.bridge import read_bridge
+from weave_cli.host.devices.port_mtus import read_network_mtu
+from weave_cli.host.netlink.routes import read_underlay_mtu
+from weave_cli.local.smaller_mtus import find_smaller_mtus
+from weave_cli.net.overlays import IPV6_OVERHEAD, VXLAN_OVERHEAD, WIREGUARD_OVERHEAD
 from weave_cli.router_api.report.mesh import KERNEL_OVERLAYS, FallbackCode, LocalConnection, Router
 from weave_cli.router_api.report.mtu import is_at_minimum
 from weave_cli.router_api.report.reports import Report
-from weave_cli.router_api.report.services import describe_losses
-from weave_cli.router_api.report.slow_paths import explain_sleeve
 
 _CUT_OFF: Final = "containers on the two hosts cannot reach each other"
 
@@ -263,7 +263,7 @@ def check_absent_hosts(report: Report) -> Iterator[Finding]:
     """Report missing hosts, except those that this host dials, which `check_connections` covers."""
     for host in list_hosts(report):
         is_absent = not host.is_in_mesh or host.is_silent
-        has_more_advice = host.may_have_moved or (host.owned and host.state is HostState.GONE)
+        has_more_advice = host.may_have_moved or (host.owned and host.state is HostCondition.GONE)
         if is_absent and (not host.is_dialled or has_more_advice):
             yield _explain_absence(host)
 
@@ -278,9 +278,9 @@ def _explain_absence(host: Host) -> Finding:
     code = "connections.absent"
     since = "" if host.seconds is None else f" for {describe_duration(host.seconds)}"
     message = f"{host.label} has not been connected{since}: {host.reason}"
-    if host.state is HostState.GONE:
+    if host.state is HostCondition.GONE:
         return warning(code, message, why=f"its {host.owned} addresses cannot be used", fix=host.fix)
-    if host.state is HostState.REFUSED:
+    if host.state is HostCondition.REFUSED:
         # Any client can try a wrong password, so this is a failure only for a host that was in the mesh.
         return (failure if host.owned or host.is_silent else warning)(
             code, message, why=_CUT_OFF, fix=host.fix

@@ -14,10 +14,7 @@ from weave_cli.attach.address_fixes import (
     format_container_restart,
 )
 from weave_cli.attach.address_use import list_unrecorded, list_used, sort_owners_first
-from weave_cli.base.docker_service import advise_on_docker_restart, find_docker_service
-from weave_cli.base.escaping import quote_word
-from weave_cli.base.fixes import Safe, advise, decide, offer, paste
-from weave_cli.base.names import (
+from weave_cli.base.constants import (
     GUEST_LINK,
     PLUGIN_DRIVERS,
     PROXY_CONTAINER,
@@ -25,6 +22,9 @@ from weave_cli.base.names import (
     WAIT_TIMEOUT_S,
     host_link,
 )
+from weave_cli.base.docker_service import advise_on_docker_restart, find_docker_service
+from weave_cli.base.escaping import quote_word
+from weave_cli.base.fixes import Safe, advise, decide, offer, paste
 from weave_cli.base.plurals import format_count
 from weave_cli.base.processes import PROC, read_name
 from weave_cli.cli.doctor.checks.docker_answers import check_docker_answers
@@ -37,6 +37,8 @@ from weave_cli.cli.doctor.checks.second_copies import check_second_copies
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, ok, warning
 from weave_cli.deploy.proxy_beacon import find_proxy
+from weave_cli.diagnosis.address_use import UnrecordedAddress, UsedAddress, find_shared
+from weave_cli.diagnosis.decisions import advise_on_fixed_mtu
 from weave_cli.engine import lookup
 from weave_cli.engine.attachments import has_endpoint, list_driver_networks
 from weave_cli.engine.connection.client import Docker
@@ -49,8 +51,6 @@ from weave_cli.host.devices.veth import is_link_present
 from weave_cli.host.netlink.netns import read_interfaces
 from weave_cli.net.addresses import Cidr, format_address, parse_cidr
 from weave_cli.net.ipv6 import MIN_IPV6_MTU
-from weave_cli.router_api.report.address_use import UnrecordedAddress, UsedAddress, find_shared
-from weave_cli.router_api.report.decisions import advise_on_fixed_mtu
 from weave_cli.router_api.report.ipam import Ipam
 from weave_cli.router_api.report.networks import NetworkProblem
 from weave_cli.router_api.sync import RouterClient

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterator, Sequence
 
+from weave_cli.base.constants import PLUGIN_CONTAINER
 from weave_cli.base.daemon_changes import CHANGE_IN_PROGRESS
 from weave_cli.base.fixes import Safe, advise, decide, paste
-from weave_cli.base.names import PLUGIN_CONTAINER
 from weave_cli.base.plurals import format_count
 from weave_cli.cli.doctor.checks.reserves import check_reserves
 from weave_cli.cli.doctor.context import CheckContext
@@ -16,15 +16,11 @@ from weave_cli.deploy.config.launch_options import COMPONENTS, container_name
 from weave_cli.deploy.host_state import Pending
 from weave_cli.deploy.plugin_sockets import is_plugin_listening, is_swarm_plugin_listening
 from weave_cli.deploy.proxy_beacon import find_proxy
+from weave_cli.diagnosis.decisions import advise_on_lost_host, advise_on_rejoin, advise_on_starting_over
+from weave_cli.diagnosis.host_states import list_hosts
 from weave_cli.engine.container_values import OurContainer
 from weave_cli.engine.managed_spec import ManagedPlugin
 from weave_cli.net.join_advice import RESET_COST, advise_on_joining
-from weave_cli.router_api.report.decisions import (
-    advise_on_lost_host,
-    advise_on_rejoin,
-    advise_on_starting_over,
-)
-from weave_cli.router_api.report.host_states import list_hosts
 from weave_cli.router_api.report.ipam import (
     Ipam,
     PauseCode,

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Final
 
 from weave_cli.base.fixes import Safe, advise, decide, paste
-from weave_cli.cli.dns_default.files import Record
+from weave_cli.cli.dns_default.files import SavedChanges
 from weave_cli.cli.dns_default.side_effects import advise_own_server, describe_delay
 from weave_cli.cli.dns_default.state import DockerDns
 from weave_cli.cli.doctor.findings import Finding, note, warning
@@ -58,7 +58,7 @@ def check_upstream(
         )
 
 
-def _list_deleted(replaced: Sequence[str], record: Record, configured: Sequence[str]) -> list[str]:
+def _list_deleted(replaced: Sequence[str], record: SavedChanges, configured: Sequence[str]) -> list[str]:
     """Return the replaced servers that the user has taken out of `dns`."""
     listed = select_usable(configured, record.servers[0])
     missing = [server for server in replaced if server not in listed]

@@ -7,10 +7,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
+from weave_cli.base.constants import BRIDGE, HOST_LINK_PREFIX, host_link
 from weave_cli.base.errors import DockerError
 from weave_cli.base.escaping import quote_word
 from weave_cli.base.fixes import Fix, Safe, advise, decide, offer, paste
-from weave_cli.base.names import BRIDGE, HOST_LINK_PREFIX, host_link
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, warning
 from weave_cli.engine import lookup

@@ -8,10 +8,10 @@ from pathlib import PurePosixPath
 from typing import Final
 
 from weave_cli.attach.records import map_shared_network_ids
+from weave_cli.base.constants import DISCOVERY_DIRECTORY, DISCOVERY_SOCKET
 from weave_cli.base.escaping import quote_argument
 from weave_cli.base.fixes import Safe, advise, decide, paste
 from weave_cli.base.host_files import on_host
-from weave_cli.base.names import DISCOVERY_DIRECTORY, DISCOVERY_SOCKET
 from weave_cli.cli.doctor.checks.unlisted import check_unlisted
 from weave_cli.cli.doctor.checks.withheld_labels import check_withheld_labels, describe_refusal
 from weave_cli.cli.doctor.context import CheckContext

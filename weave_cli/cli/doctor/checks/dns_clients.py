@@ -11,21 +11,21 @@ from glob import glob
 from ipaddress import IPv4Interface
 from typing import Final, NamedTuple
 
+from weave_cli.base.constants import EXTERN_OWNER, SHARED_KEY_OPTION
 from weave_cli.base.errors import DockerError
-from weave_cli.base.names import EXTERN_OWNER, SHARED_KEY_OPTION
 from weave_cli.cli.doctor.checks import short_names
 from weave_cli.cli.doctor.checks.limited_names import LimitedNameCheck, list_local_names
 from weave_cli.cli.doctor.container_files import read_resolv_conf, select_in_hosts_file
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.dns_probes import find_route_problem, resolves
 from weave_cli.cli.doctor.findings import Finding
+from weave_cli.diagnosis.limited_names import read_limited_names
 from weave_cli.engine.api_types import ContainerConfig, ContainerDetails, EndpointSettings, NetworkRow
 from weave_cli.engine.container_values import list_config_words, read_networks, read_running
 from weave_cli.engine.lookup import list_network_rows, read_image_environment
 from weave_cli.host.netlink.netns import call_in_namespace, read_interfaces
 from weave_cli.router_api.container_records import parse_record
 from weave_cli.router_api.report.dns import Dns, list_live_names
-from weave_cli.router_api.report.limited_names import read_limited_names
 from weave_cli.router_api.report.reports import Report
 
 _NAME: Final = re.compile(r"[a-z0-9_-]+(?:\.[a-z0-9_-]+)*")

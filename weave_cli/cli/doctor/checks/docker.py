@@ -6,15 +6,14 @@ import socket
 from collections.abc import Iterator
 from typing import Final
 
+from weave_cli.base.constants import BRIDGE, DEFAULT_RANGE, image_name
 from weave_cli.base.docker_service import advise_on_docker_restart, find_docker_service
 from weave_cli.base.errors import DockerError
 from weave_cli.base.fixes import Fix, Safe, advise, decide, paste
-from weave_cli.base.names import BRIDGE, DEFAULT_RANGE, image_name
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
 from weave_cli.cli.framework.location import find_remote_host
 from weave_cli.deploy import address_pools
-from weave_cli.deploy.builds import SWARM_PLUGIN, is_outdated
 from weave_cli.deploy.config import flags
 from weave_cli.deploy.image.builder import find_image
 from weave_cli.engine import lookup
@@ -22,6 +21,7 @@ from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.container_values import OurContainer
 from weave_cli.engine.managed_spec import ManagedPlugin
 from weave_cli.host.netlink.interfaces import find_dns_address, find_interface_address
+from weave_cli.local.builds import SWARM_PLUGIN, is_outdated
 from weave_cli.net.addresses import Cidr, parse_cidr
 
 _BUILD: Final = paste(Safe.BUILD_IMAGE)

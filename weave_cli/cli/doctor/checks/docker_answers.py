@@ -19,6 +19,7 @@ from weave_cli.cli.doctor.checks.leftover_services import check_leftover_service
 from weave_cli.cli.doctor.container_files import read_resolv_conf
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding
+from weave_cli.diagnosis.limited_names import read_names
 from weave_cli.engine.container_values import RunningContainer
 from weave_cli.engine.lookup import inspect_listed, list_container_rows
 from weave_cli.host.netlink.netns import call_in_namespace
@@ -26,7 +27,6 @@ from weave_cli.net.addresses import parse_address
 from weave_cli.net.roles import Role
 from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord, parse_record
 from weave_cli.router_api.dns_client import InvalidNameError, InvalidResponseError, resolve_addresses
-from weave_cli.router_api.report.limited_names import read_names
 
 _DOCKER_DNS: Final = "127.0.0.11"
 _TIMEOUT_S: Final = 2.0

@@ -6,10 +6,10 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
+from weave_cli.base.constants import NEAREST_LABEL
 from weave_cli.base.docker_service import advise_on_docker_restart
 from weave_cli.base.fixes import Fix, advise
 from weave_cli.base.host_port import WILDCARDS
-from weave_cli.base.names import NEAREST_LABEL
 from weave_cli.base.settings import is_older
 from weave_cli.cli.doctor.findings import Finding, failure, note, warning
 from weave_cli.engine.api_types import ContainerDetails

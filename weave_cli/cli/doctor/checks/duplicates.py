@@ -7,11 +7,12 @@ from collections.abc import Iterator, Mapping, Sequence, Set
 from contextlib import suppress
 
 from weave_cli.attach.address_fixes import advise_on_replacement, advise_on_update, find_outdated
+from weave_cli.base.constants import HOST_LINK_PREFIX, host_link
 from weave_cli.base.errors import RouterError
 from weave_cli.base.fixes import advise, decide
-from weave_cli.base.names import HOST_LINK_PREFIX, host_link
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, failure, note, warning
+from weave_cli.diagnosis.address_use import AddressSource, UsedAddress
 from weave_cli.engine import lookup
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.container_values import read_endpoints
@@ -26,7 +27,6 @@ from weave_cli.router_api.report.address_conflicts import (
     describe_duplicate,
     list_yielding,
 )
-from weave_cli.router_api.report.address_use import AddressSource, UsedAddress
 from weave_cli.router_api.report.duplicate_addresses import (
     IN_USE,
     MAX_ADDRESSES,

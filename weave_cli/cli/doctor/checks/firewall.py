@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
+from weave_cli.base.constants import DOCKER_GATEWAY_BRIDGE
 from weave_cli.base.docker_service import advise_on_docker_restart
 from weave_cli.base.fixes import Safe, advise, decide, paste
-from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
 from weave_cli.base.plurals import abbreviate
 from weave_cli.cli.doctor import firewall_fixes as fixes
 from weave_cli.cli.doctor.checks.firewall_ports import (

@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
+from weave_cli.base.constants import BRIDGE
 from weave_cli.base.escaping import quote_argument
 from weave_cli.base.fixes import Fix, decide
-from weave_cli.base.names import BRIDGE
 from weave_cli.base.plurals import abbreviate
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, note, warning

@@ -6,13 +6,12 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from ipaddress import IPv4Interface, ip_network
 
+from weave_cli.base.constants import DOCKER_GATEWAY_BRIDGE
 from weave_cli.base.docker_service import advise_on_docker_restart, find_docker_service
 from weave_cli.base.fixes import Fix, advise, decide
-from weave_cli.base.names import DOCKER_GATEWAY_BRIDGE
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.daemon_commands import format_resume
 from weave_cli.cli.doctor.findings import Finding, failure, note, warning
-from weave_cli.deploy.gateway_egress import list_egress_faults
 from weave_cli.engine import lookup
 from weave_cli.engine.api_types import NetworkDetails, NetworkMember
 from weave_cli.engine.connection.client import Docker
@@ -36,6 +35,7 @@ from weave_cli.lifecycle.operations.gateway_bridge import (
     needs_operator_for_ipv6,
     read_host_settings,
 )
+from weave_cli.local.gateway_egress import list_egress_faults
 from weave_cli.net.addresses import Cidr6, parse_any_cidr
 from weave_cli.router_api.report.plugin_problems import EgressFault, describe_egress_fault
 

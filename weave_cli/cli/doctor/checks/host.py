@@ -7,12 +7,12 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
+from weave_cli.base.constants import DEFAULT_RANGE, SPARE_DNS_PORT, find_network_id
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError, UsageError
 from weave_cli.base.fixes import Fix, advise
 from weave_cli.base.host_port import host_of, join_host_port, parse_host_port
 from weave_cli.base.host_text import read_host_text
-from weave_cli.base.names import DEFAULT_RANGE, SPARE_DNS_PORT, find_network_id
 from weave_cli.base.settings import MIN_KERNEL_VERSION, is_older
 from weave_cli.cli.doctor.checks.subnets import advise_on_removal, check_subnets, list_host_routes
 from weave_cli.cli.doctor.context import CheckContext, DockerRequiredError
@@ -20,6 +20,8 @@ from weave_cli.cli.doctor.daemon_commands import format_log, format_restart
 from weave_cli.cli.doctor.findings import Finding, Verdict, failure, note, ok, warning
 from weave_cli.deploy.address_pools import list_pools
 from weave_cli.deploy.config import flags
+from weave_cli.diagnosis.advice import advise_on_wireguard
+from weave_cli.diagnosis.decisions import advise_on_starting_over
 from weave_cli.engine.connection.client import read_info
 from weave_cli.host.devices.bridge_ports import ISOLATED_PORTS_ADVICE, NO_ISOLATED_PORTS
 from weave_cli.host.firewall import common_ports
@@ -30,8 +32,6 @@ from weave_cli.host.system.modules import advise_on_modules
 from weave_cli.host.system.user_namespace import PASS_TUN_ADVICE, is_in_user_namespace
 from weave_cli.lifecycle.checks.ports import PORT_PUBLISHERS, advise_on_dnsmasq, list_needed_ports, uses_spare
 from weave_cli.net.addresses import Cidr, is_in_subnets, parse_cidr
-from weave_cli.router_api.report.advice import advise_on_wireguard
-from weave_cli.router_api.report.decisions import advise_on_starting_over
 from weave_cli.router_api.sync import RouterClient
 
 #: Suggested in place of a range that overlaps with a route. None is in Docker's built-in address pools.

@@ -5,7 +5,6 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
-from weave_cli.attach.host_dns import list_link_dns
 from weave_cli.base.escaping import join_words
 from weave_cli.base.fixes import Fix, Safe, advise, decide, paste
 from weave_cli.base.host_files import on_host
@@ -13,6 +12,7 @@ from weave_cli.cli.doctor.dns_probes import resolves
 from weave_cli.cli.doctor.findings import Finding, note, ok, warning
 from weave_cli.host.system.name_service import read_name_service
 from weave_cli.host.system.resolved import open_resolved
+from weave_cli.local.host_dns import list_link_dns
 from weave_cli.net.addresses import is_in_subnets, parse_any_cidr
 from weave_cli.router_api.report.dns import list_live_names
 from weave_cli.router_api.report.exposures import (

@@ -5,20 +5,20 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Sequence
 
 from weave_cli.attach.records import read_project
+from weave_cli.base.constants import PROJECT_LABEL
 from weave_cli.base.escaping import join_words, quote_argument
 from weave_cli.base.fixes import Fix, advise, decide, offer
-from weave_cli.base.names import PROJECT_LABEL
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, note
+from weave_cli.diagnosis.decisions import advise_on_lost_host
+from weave_cli.diagnosis.limited_names import read_names
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.container_values import read_labels, read_row_name
 from weave_cli.engine.lookup import list_container_rows
 from weave_cli.engine.restarts.restart_advice import advise_on_restart
 from weave_cli.router_api.container_records import ContainerRecord, parse_record
 from weave_cli.router_api.discovery import SERVICE_LABEL
-from weave_cli.router_api.report.decisions import advise_on_lost_host
 from weave_cli.router_api.report.dns import DnsService
-from weave_cli.router_api.report.limited_names import read_names
 from weave_cli.router_api.report.reports import Report
 
 #: Container records, each with the peer name of its host.

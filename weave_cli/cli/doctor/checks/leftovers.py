@@ -5,10 +5,10 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable, Iterator, Sequence
 
+from weave_cli.base.constants import BRIDGE, HOST_LINK_PREFIX, TEST_LABEL
 from weave_cli.base.escaping import quote_word
 from weave_cli.base.fixes import Fix, advise, decide
 from weave_cli.base.lock import CONNECTIVITY_TEST, is_owner_locked
-from weave_cli.base.names import BRIDGE, HOST_LINK_PREFIX, TEST_LABEL
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.daemon_commands import format_resume
 from weave_cli.cli.doctor.findings import Finding, failure, ok, warning

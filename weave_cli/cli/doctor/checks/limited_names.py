@@ -8,12 +8,12 @@ from typing import Final
 
 from weave_cli.base.fixes import advise
 from weave_cli.cli.doctor.findings import Finding, warning
+from weave_cli.diagnosis.limited_names import LimitedNames, RemoteName
 from weave_cli.engine.api_types import ContainerDetails
 from weave_cli.engine.container_values import read_networks
 from weave_cli.router_api.container_records import list_scoped_names
 from weave_cli.router_api.discovery import SERVICE_LABEL
 from weave_cli.router_api.report.dns import list_live_names
-from weave_cli.router_api.report.limited_names import LimitedNames, RemoteName
 
 _CODE: Final = "dns.containers"
 

@@ -12,9 +12,9 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Final
 
 from weave_cli.attach.records import read_project
+from weave_cli.base.constants import PLUGIN_DRIVERS, PROJECT_LABEL
 from weave_cli.base.escaping import quote_argument, quote_word
 from weave_cli.base.fixes import decide
-from weave_cli.base.names import PLUGIN_DRIVERS, PROJECT_LABEL
 from weave_cli.base.settings import is_older
 from weave_cli.cli.doctor.findings import Finding, note
 from weave_cli.engine.api_types import ContainerRow

@@ -10,10 +10,10 @@ from contextlib import suppress
 from typing import Final
 
 from weave_cli.attach.records import list_name_scopes
+from weave_cli.base.constants import DISCOVERY_DIRECTORY
 from weave_cli.base.errors import RouterError
 from weave_cli.base.escaping import join_words
 from weave_cli.base.fixes import advise, decide
-from weave_cli.base.names import DISCOVERY_DIRECTORY
 from weave_cli.cli.doctor.checks.docker_dns import format_names
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, merge_by_cause, note, warning

@@ -8,7 +8,7 @@ from weave_cli.base.escaping import quote_argument
 from weave_cli.base.fixes import decide
 from weave_cli.base.host_port import join_host_port, split_host_port
 from weave_cli.cli.doctor.findings import Finding, note
-from weave_cli.router_api.report.host_states import HostState, list_hosts
+from weave_cli.diagnosis.host_states import HostCondition, list_hosts
 from weave_cli.router_api.report.reports import Report
 
 
@@ -19,7 +19,7 @@ def check_moved_hosts(report: Report) -> Iterator[Finding]:
     missing = {
         host.address: host.label
         for host in list_hosts(report)
-        if host.state in (HostState.NOT_RESPONDING, HostState.GONE)
+        if host.state in (HostCondition.NOT_RESPONDING, HostCondition.GONE)
         if host.is_silent or not host.is_in_mesh
     }
     for target in targets:

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.base.names import GLOBAL_DRIVER
+from weave_cli.base.constants import GLOBAL_DRIVER
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, note
 from weave_cli.deploy.config import flags

@@ -8,6 +8,7 @@ from typing import Final
 from weave_cli.attach.address_fixes import advise_on_update
 from weave_cli.base.fixes import Fix, advise
 from weave_cli.cli.doctor.findings import Finding, failure, note, warning
+from weave_cli.diagnosis.summary import describe_versions
 from weave_cli.engine.connection.client import Docker
 from weave_cli.router_api.network_copies import CopyState
 from weave_cli.router_api.report.address_conflicts import advise_on_overlap, describe_overlap
@@ -18,7 +19,6 @@ from weave_cli.router_api.report.networks import (
     merge_problems,
 )
 from weave_cli.router_api.report.reports import Report
-from weave_cli.router_api.report.summary import describe_versions
 
 _CONSEQUENCES: Final[dict[str, str]] = {
     CopyState.CONFLICT: "those containers may not reach the ones on other hosts",

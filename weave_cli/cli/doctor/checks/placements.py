@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final
 
+from weave_cli.base.constants import PROJECT_LABEL
 from weave_cli.base.errors import HostError, RouterError
 from weave_cli.base.escaping import escape_line, quote_argument
 from weave_cli.base.fixes import decide
 from weave_cli.base.host_files import on_host, read_small_file, real_host_path
-from weave_cli.base.names import PROJECT_LABEL
 from weave_cli.base.settings import host_root
 from weave_cli.cli.doctor.checks.second_copies import list_compose_files
 from weave_cli.cli.doctor.context import CheckContext
@@ -19,10 +19,10 @@ from weave_cli.cli.doctor.findings import Finding, note, warning
 from weave_cli.cli.place import sections
 from weave_cli.cli.place.compose import HOSTS_KEY, Compose, ProjectError
 from weave_cli.cli.place.project import take_outline
+from weave_cli.diagnosis.placements import list_placement_problems
 from weave_cli.engine.container_values import read_labels
 from weave_cli.engine.lookup import list_container_rows
 from weave_cli.router_api.placements import Placement, read_local
-from weave_cli.router_api.report.placements import list_placement_problems
 from weave_cli.router_api.sync import RouterClient
 
 _COST: Final = "Compose recreates the containers whose settings change, and removes those of other hosts"

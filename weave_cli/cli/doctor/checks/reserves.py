@@ -8,9 +8,9 @@ from typing import Final
 from weave_cli.base.fixes import Safe, advise, decide, paste
 from weave_cli.base.plurals import inflect
 from weave_cli.cli.doctor.findings import Finding, note, ok, warning
+from weave_cli.diagnosis.summary import is_only_owner, list_full_networks
 from weave_cli.router_api.report.ipam import Reserve, RingState, find_ring_state
 from weave_cli.router_api.report.reports import Report
-from weave_cli.router_api.report.summary import is_only_owner, list_full_networks
 
 _CODE: Final = "daemons.reserve"
 _WHY: Final = "new containers there get addresses only while a host with free ones is reachable"

@@ -20,11 +20,11 @@ from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.dns_probes import resolves
 from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
 from weave_cli.deploy.config import flags
+from weave_cli.diagnosis.limited_names import describe_name_limit
 from weave_cli.engine.lookup import inspect_rows, list_container_rows
 from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.system.host_resolver import list_name_servers, list_resolver_options, list_search_domains
 from weave_cli.router_api.report.dns import Dns
-from weave_cli.router_api.report.limited_names import describe_name_limit
 
 
 def check_resolvers(context: CheckContext) -> Iterator[Finding]:

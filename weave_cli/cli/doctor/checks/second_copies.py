@@ -12,17 +12,17 @@ from glob import glob
 from typing import Final
 
 from weave_cli.attach.records import map_shared_network_ids
+from weave_cli.base.constants import PROJECT_LABEL
 from weave_cli.base.fixes import advise
-from weave_cli.base.names import PROJECT_LABEL
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, note, warning
+from weave_cli.diagnosis.placements import list_cut_off
 from weave_cli.engine.api_types import AnyContainer, ContainerDetails, ContainerRow
 from weave_cli.engine.container_values import has_restart_policy, read_labels, read_networks
 from weave_cli.engine.lookup import inspect_rows, list_container_rows
 from weave_cli.engine.restarts.failed_starts import failed_without_plugin
 from weave_cli.router_api.container_records import parse_record
 from weave_cli.router_api.discovery import ONEOFF_LABEL, SERVICE_LABEL
-from weave_cli.router_api.report.placements import list_cut_off
 from weave_cli.router_api.report.reports import Report
 
 _FILES_LABEL: Final = "com.docker.compose.project.config_files"

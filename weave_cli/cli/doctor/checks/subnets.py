@@ -9,10 +9,10 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from ipaddress import IPv4Network
 from typing import Final, NamedTuple
 
+from weave_cli.base.constants import DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE, find_network_id
 from weave_cli.base.docker_service import STOP_EFFECT
 from weave_cli.base.escaping import quote_argument
 from weave_cli.base.fixes import Fix, advise, decide
-from weave_cli.base.names import DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE, find_network_id
 from weave_cli.cli.doctor.findings import Finding, merge_by_cause, note, warning
 from weave_cli.cli.doctor.peer_facts import PeerFacts
 from weave_cli.deploy.address_pools import list_next_subnets

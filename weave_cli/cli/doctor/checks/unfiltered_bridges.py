@@ -8,10 +8,10 @@ from contextlib import suppress
 from ipaddress import ip_network
 from typing import Final
 
+from weave_cli.base.constants import MODULES_FILE, PLUGIN_DRIVERS
 from weave_cli.base.errors import DockerError, HostError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.fixes import advise, decide
-from weave_cli.base.names import MODULES_FILE, PLUGIN_DRIVERS
 from weave_cli.base.plurals import abbreviate
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.findings import Finding, note

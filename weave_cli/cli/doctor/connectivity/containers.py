@@ -8,9 +8,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 
 from weave_cli.attach.container import AttachOptions, attach
-from weave_cli.base.errors import HostError, WeaveError
-from weave_cli.base.interrupts import uninterruptible
-from weave_cli.base.names import (
+from weave_cli.base.constants import (
     MESH_DRIVER,
     NO_UPDATE_LABELS,
     PLUGIN_DRIVERS,
@@ -18,6 +16,8 @@ from weave_cli.base.names import (
     SHARED_LABEL,
     TEST_LABEL,
 )
+from weave_cli.base.errors import HostError, WeaveError
+from weave_cli.base.interrupts import uninterruptible
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.deploy.own_containers import remove_container

@@ -8,7 +8,7 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from weave_cli.base.names import TEST_GROUP, TEST_PORT
+from weave_cli.base.constants import TEST_GROUP, TEST_PORT
 from weave_cli.host.netlink.netns import call_in_namespace
 from weave_cli.net.addresses import format_address, is_ipv6
 

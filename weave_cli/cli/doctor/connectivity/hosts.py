@@ -8,8 +8,8 @@ from typing import Final
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.host_port import host_of
-from weave_cli.router_api.report.connections import is_needed, is_self
-from weave_cli.router_api.report.host_states import Host, list_hosts
+from weave_cli.diagnosis.connections import is_needed, is_self
+from weave_cli.diagnosis.host_states import Host, list_hosts
 from weave_cli.router_api.report.reports import Report
 
 #: States of targets without a working connection.

@@ -14,7 +14,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from weave_cli.base.clock import read_steady
-from weave_cli.base.names import TEST_GROUP, TEST_PING_BACK, TEST_PORT
+from weave_cli.base.constants import TEST_GROUP, TEST_PING_BACK, TEST_PORT
 from weave_cli.cli.doctor.connectivity.results import Probe, ProbeResult
 from weave_cli.host.devices.arp import is_neighbour_known
 from weave_cli.host.netlink.interfaces import read_mtu

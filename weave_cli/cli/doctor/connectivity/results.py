@@ -7,8 +7,8 @@ from dataclasses import dataclass, replace
 from typing import Final, Literal
 
 from weave_cli.base.fixes import Fix, Safe, advise, paste
-from weave_cli.router_api.report.advice import advise_on_mtu
-from weave_cli.router_api.report.host_states import Host
+from weave_cli.diagnosis.advice import advise_on_mtu
+from weave_cli.diagnosis.host_states import Host
 from weave_cli.router_api.report.mesh import KERNEL_OVERLAYS, FallbackCode, Router
 
 Probe = Literal["address", "udp", "tcp", "mtu", "multicast", "name"]

@@ -8,13 +8,13 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from weave_cli.attach.dns import get_dns_address
+from weave_cli.base.constants import image_name
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import UsageError, WeaveError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.fixes import Fix, Safe, advise, paste
 from weave_cli.base.json_values import Json, JsonError
 from weave_cli.base.lock import CONNECTIVITY_TEST, owner_lock
-from weave_cli.base.names import image_name
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.cli.doctor.connectivity.containers import (
@@ -42,15 +42,15 @@ from weave_cli.cli.doctor.connectivity.results import (
 )
 from weave_cli.deploy.config.stored_limit import refuse_if_limited
 from weave_cli.deploy.image.builder import build_image
-from weave_cli.deploy.status import read_report
+from weave_cli.diagnosis.connections import find_fallback, find_peer
+from weave_cli.diagnosis.host_states import list_hosts
 from weave_cli.engine import lookup
 from weave_cli.engine.connection.client import Docker
+from weave_cli.local.status import read_report
 from weave_cli.net.addresses import format_address, is_ipv6, parse_any_cidr
 from weave_cli.net.networks import derive_isolated_network
 from weave_cli.net.only_networks import Use
 from weave_cli.router_api.dns_client import InvalidNameError, encode_query
-from weave_cli.router_api.report.connections import find_fallback, find_peer
-from weave_cli.router_api.report.host_states import list_hosts
 from weave_cli.router_api.report.mesh import FallbackCode
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.sync import RouterClient

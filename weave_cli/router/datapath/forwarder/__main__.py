@@ -1,4 +1,4 @@
-"""`python -m weave_cli.router.datapath.forwarder`: the sleeve process; only the router starts it."""
+"""`python -m weave_cli.router.datapath.forwarder`: the forwarder; only the router starts it."""
 
 import sys
 

@@ -1,4 +1,4 @@
-"""Forwards frames between the bridge and the neighbours: the inner loop of the sleeve process.
+"""Forwards frames between the bridge and the neighbours: the inner loop of the forwarder.
 
 Input is handled in batches, so that output can be packed and sent together.
 """
@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Final
 
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName, pack_peer_name, unpack_peer_name
+from weave_cli.base.peer_names import PeerName, pack_peer_name, unpack_peer_name
 from weave_cli.net.addresses import Cidr, is_in_subnets
 from weave_cli.net.networks import AUTOMATIC, Network
 from weave_cli.router.datapath.forwarder.checksum_offload import complete_checksum
@@ -82,7 +82,7 @@ class CleartextFilter:
 
 
 class FrameForwarder:
-    """The state of the sleeve process."""
+    """The state of the forwarder."""
 
     def __init__(
         self,

@@ -18,7 +18,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.networks import Network
 from weave_cli.router.datapath.forwarder.mac_table import MacTable
 from weave_cli.router.datapath.forwarder.messages import BroadcastWanted, ToRouter

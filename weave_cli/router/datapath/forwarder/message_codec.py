@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, fields
 from typing import Any, Final, get_args
 
-from weave_cli.base.names import pack_peer_name, unpack_peer_name
+from weave_cli.base.peer_names import pack_peer_name, unpack_peer_name
 from weave_cli.router.datapath.forwarder.messages import (
     MAX_MESSAGE_LEN,
     Message,
@@ -48,9 +48,9 @@ def decode_message(packet: bytes) -> Message:
             values[name], rest = _CODECS[name].take(rest)
         message: Message = _TYPES[number](**values)
     except (ValueError, IndexError) as error:
-        raise ValueError(f"invalid sleeve process message: {packet[:32].hex()}") from error
+        raise ValueError(f"invalid forwarder message: {packet[:32].hex()}") from error
     if rest:
-        raise ValueError(f"invalid sleeve process message: trailing bytes {rest[:32].hex()}")
+        raise ValueError(f"invalid forwarder message: trailing bytes {rest[:32].hex()}")
     return message
 
 

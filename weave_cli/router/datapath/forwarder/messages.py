@@ -1,4 +1,4 @@
-"""Messages between the router and the sleeve process; message_codec.py encodes them.
+"""Messages between the router and the forwarder; message_codec.py encodes them.
 
 Both ends run the same code, so messages have no version. They travel in order through a Unix socket pair of
 type SOCK_SEQPACKET, one per packet. The router opens all devices and sockets, and starts
@@ -28,7 +28,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.networks import SHARED_VNI
 from weave_cli.router.datapath.overlay.interface import VxlanMode
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
-from weave_cli.base.names import pack_peer_name
+from weave_cli.base.peer_names import pack_peer_name
 from weave_cli.router.datapath.forwarder.fragmentation import IPV4_ETHERTYPE, FittedFrame, fit_frame, has_df
 from weave_cli.router.datapath.forwarder.messages import SetNeighbour
 from weave_cli.router.datapath.forwarder.sleeve_packets import (

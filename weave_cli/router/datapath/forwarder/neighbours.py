@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from weave_cli.base.names import PeerName, pack_peer_name
+from weave_cli.base.peer_names import PeerName, pack_peer_name
 from weave_cli.router.datapath.forwarder.messages import (
     LargeFramesSent,
     PathMtuFound,

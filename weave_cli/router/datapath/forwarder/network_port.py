@@ -1,4 +1,4 @@
-"""One network in the sleeve process: its TAP device, its frame switch, and the frames that pass them.
+"""One network in the forwarder: its TAP device, its frame switch, and the frames that pass them.
 
 Frames of an isolated network carry its mark (overlay/vni_header.py), so they cannot reach another network's
 device. Decisions of the switch are cached for a second as plans, so most frames cost one dictionary lookup.
@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Final
 
-from weave_cli.base.names import PeerName, pack_peer_name, unpack_peer_name
+from weave_cli.base.peer_names import PeerName, pack_peer_name, unpack_peer_name
 from weave_cli.net.networks import Network
 from weave_cli.router.datapath.forwarder.checksum_offload import complete_checksum
 from weave_cli.router.datapath.forwarder.fragmentation import fit_frame

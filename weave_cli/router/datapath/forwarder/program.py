@@ -1,4 +1,4 @@
-"""The main loop of the sleeve process: polls the TAP devices and sockets, and calls FrameForwarder."""
+"""The main loop of the forwarder: polls the TAP devices and sockets, and calls FrameForwarder."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from typing import Final
 
 from weave_cli.base.clock import read_steady
 from weave_cli.base.logs import LEVELS, start_logging
-from weave_cli.base.names import PeerName, parse_peer_name
+from weave_cli.base.peer_names import PeerName, parse_peer_name
 from weave_cli.host.system.own_addresses import is_own_address
 from weave_cli.net.addresses import Cidr, parse_trusted_subnets
 from weave_cli.router.datapath.forwarder.forwarder import CleartextFilter, FrameForwarder
@@ -94,7 +94,7 @@ def main(arguments: Sequence[str]) -> int:
     except OSError as error:
         if error.errno not in _TAP_GONE:
             raise
-        log.warning("the TAP device is gone (%s): the sleeve process is exiting", error.strerror)
+        log.warning("the TAP device is gone (%s): the forwarder is exiting", error.strerror)
         return 1
     return 0
 
@@ -113,7 +113,7 @@ def _drop_privileges() -> None:
         os.setresgid(_USER, _USER, _USER)
         os.setresuid(_USER, _USER, _USER)
     except OSError as error:
-        log.warning("the sleeve process cannot drop root privileges: %s", error.strerror)
+        log.warning("the forwarder cannot drop root privileges: %s", error.strerror)
 
 
 def _run(forwarder: FrameForwarder, *, control: socket.socket, outbox: Outbox, udp: int) -> None:

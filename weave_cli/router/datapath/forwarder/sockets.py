@@ -1,4 +1,4 @@
-"""The sockets of the sleeve process: UDP to the neighbours, and the control socket to the router."""
+"""The sockets of the forwarder: UDP to the neighbours, and the control socket to the router."""
 
 from __future__ import annotations
 

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
-from weave_cli.base.names import BRIDGE
+from weave_cli.base.constants import BRIDGE
 from weave_cli.host.devices.port_mtus import read_network_mtu
 from weave_cli.host.netlink.interfaces import read_mtu
 from weave_cli.router.datapath.forwarder.checksum_offload import (

@@ -121,7 +121,7 @@ class SegmentJoiner:
         header_len = run.header_len
         if int.from_bytes(frame[38:42], "big") != run.next_sequence:
             return False
-        # Segments that our sleeve process split differ only in their sequence number, except for the last.
+        # Segments that our forwarder split differ only in their sequence number, except for the last.
         is_alike = (
             frame[42:header_len] == first[42:header_len]
             and frame[:38] == first[:38]

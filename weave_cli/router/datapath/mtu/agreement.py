@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.net.ipv6 import MIN_IPV6_MTU
 from weave_cli.router.datapath.mtu.channel import Announcement
 

@@ -10,7 +10,7 @@ from typing import Final, Protocol
 
 from weave_cli.base.errors import HostError
 from weave_cli.base.escaping import escape_line
-from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.daemon.tasks import time_to_tick, wait_for_event
 from weave_cli.host.devices.bridge import read_bridge
 from weave_cli.host.devices.bridge_ports import find_container_mtu

@@ -6,7 +6,8 @@ import hashlib
 from functools import lru_cache
 from typing import Final
 
-from weave_cli.base.names import UNKNOWN_PEER, PeerName, format_peer_name, make_local_mac, pack_peer_name
+from weave_cli.base.constants import make_local_mac
+from weave_cli.base.peer_names import UNKNOWN_PEER, PeerName, format_peer_name, pack_peer_name
 
 _GROUP_BIT: Final = 1 << 40
 

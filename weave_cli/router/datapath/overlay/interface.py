@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 
 VXLAN: Final = "vxlan"
 WIREGUARD: Final = "wireguard"
@@ -73,7 +73,7 @@ class Neighbour:
 
 
 class VxlanMode(IntEnum):
-    """What the kernel's VXLAN device carries to a neighbour; the sleeve process carries the rest.
+    """What the kernel's VXLAN device carries to a neighbour; the forwarder carries the rest.
 
     UNICAST is for a neighbour that relays our broadcasts. Only sleeve identifies their source peer, so
     broadcasts and frames for unknown addresses go to that neighbour by sleeve.

@@ -14,9 +14,9 @@ from contextlib import AbstractContextManager, ExitStack, suppress
 from functools import partial
 from typing import Final, TypeVar
 
+from weave_cli.base.constants import VXLAN_DEVICE
 from weave_cli.base.errors import HostError
 from weave_cli.base.escaping import escape_line
-from weave_cli.base.names import VXLAN_DEVICE
 from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import cancel, time_to_tick
 from weave_cli.host.changes import open_firewall_events, receive_event, receive_pending

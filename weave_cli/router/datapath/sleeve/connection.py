@@ -1,6 +1,6 @@
 """Overlay `sleeve`: tests whether a path works, and how large its packets may be. No I/O.
 
-Each network has a TAP device. The sleeve process reads frames from it and sends them in UDP packets to port
+Each network has a TAP device. The forwarder reads frames from it and sends them in UDP packets to port
 6783 of the next hop. Frames from all peers enter through that device, so the router does the bridge's
 learning:
 
@@ -10,7 +10,7 @@ learning:
     bridge fdb replace CONTAINER_MAC dev weave-tap master extern_learn
 
 The inputs of this module are the neighbour's special frames and control messages, the kernel's path MTU, and
-time. Container frames do not pass through it: the sleeve process sends them according to SleeveLink. An end
+time. Container frames do not pass through it: the forwarder sends them according to SleeveLink. An end
 is established when its own heartbeats are acknowledged. Heartbeats, echoes and probes are in one class,
 because they share the link and the order of events. See docs/protocol/overlay.md#sleeve.
 """

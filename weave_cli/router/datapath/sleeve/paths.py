@@ -1,4 +1,4 @@
-"""Runs overlay `sleeve` for all connections, and the sleeve process that forwards their frames.
+"""Runs overlay `sleeve` for all connections, and the forwarder that forwards their frames.
 
 All state that the process needs is kept here, so that it can be restarted at any time.
 """
@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_port import WILDCARDS
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.host.netlink.ip_sockets import allow_missing_address, family_of, has_ipv6, make_socket_address
 from weave_cli.host.system.listeners import describe_bind_error
 from weave_cli.net.addresses import Cidr
@@ -59,7 +59,7 @@ _NO_ROUTES: Final = SetRoutes(unicast={}, broadcast=())
 
 @dataclass(slots=True)
 class _Path:
-    """The sleeve process's settings for one connection.
+    """The forwarder's settings for one connection.
 
     `settings` was last sent to the process. The VXLAN addresses are sent only while VXLAN works.
     """
@@ -246,7 +246,7 @@ class SleevePaths(Paths[SleeveConnection]):
             case MacLearned() | MacForgotten():
                 self.taps.on_message(message)
             case _:
-                log.error("unexpected message from the sleeve process: %s", message)
+                log.error("unexpected message from the forwarder: %s", message)
 
 
 def _bind_udp(host: str, port: int) -> socket.socket:

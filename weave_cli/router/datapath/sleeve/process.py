@@ -1,4 +1,4 @@
-"""Starts the sleeve process, exchanges messages with it, and restarts it when it dies.
+"""Starts the forwarder, exchanges messages with it, and restarts it when it dies.
 
 The child inherits the TAP device, the UDP socket and one end of a socket pair. It exits when the other end
 closes, so it never outlives the router.
@@ -17,7 +17,7 @@ from contextlib import suppress
 from typing import Final
 
 from weave_cli.base.backoff import Backoff
-from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import cancel
 from weave_cli.net.addresses import Cidr
@@ -50,7 +50,7 @@ class SleeveProcess:
         on_message: Callable[[Message], None],
         on_end: Callable[[str], None],
     ) -> None:
-        """Prepare the sleeve process without starting it.
+        """Prepare the forwarder without starting it.
 
         `trusted_subnets`: the allowed sources of unencrypted packets; None if there is no password.
 
@@ -74,7 +74,7 @@ class SleeveProcess:
     async def start(self, tap: int, udp: socket.socket) -> None:
         """Start the process with these descriptors, and restart it whenever it dies."""
         await self._spawn(tap, udp)
-        self._supervisor = supervise("sleeve process", lambda: self._keep_running(tap, udp))
+        self._supervisor = supervise("forwarder", lambda: self._keep_running(tap, udp))
 
     async def stop(self) -> None:
         """Stop the process, and kill it if it does not exit in time."""
@@ -90,7 +90,7 @@ class SleeveProcess:
             async with asyncio.timeout(_GRACE_S):
                 await process.wait()
         except TimeoutError:
-            log.warning("the sleeve process did not exit: killing it")
+            log.warning("the forwarder did not exit: killing it")
             with suppress(ProcessLookupError):
                 process.kill()
             await process.wait()
@@ -107,7 +107,7 @@ class SleeveProcess:
         if len(self._queue) == 1:
             asyncio.get_running_loop().add_writer(self._control, self._on_writable)
         elif len(self._queue) > _MAX_QUEUED and self._process is not None:
-            log.error("the sleeve process is not reading its messages: killing it")
+            log.error("the forwarder is not reading its messages: killing it")
             self._close_control()
             with suppress(ProcessLookupError):
                 self._process.kill()
@@ -147,7 +147,7 @@ class SleeveProcess:
                 status = await self._process.wait()
                 self._process = None
                 self._close_control()
-                reason = f"the sleeve process ended with status {status}"
+                reason = f"the forwarder ended with status {status}"
                 log.error("%s: restarting it", reason)
                 self._on_end(reason)
             if loop.time() - started_at > _STABLE_S:
@@ -157,7 +157,7 @@ class SleeveProcess:
             try:
                 await self._spawn(tap, udp)
             except OSError as error:
-                log.error("cannot start the sleeve process: %s", error)
+                log.error("cannot start the forwarder: %s", error)
 
     def _on_readable(self) -> None:
         for _ in range(_BATCH):
@@ -188,7 +188,7 @@ class SleeveProcess:
             asyncio.get_running_loop().remove_writer(self._control)
 
     def _try_send(self, packet: bytes, descriptor: int | None) -> bool:
-        """Send a message to the sleeve process without blocking; return False if the socket is full."""
+        """Send a message to the forwarder without blocking; return False if the socket is full."""
         assert self._control is not None
         try:
             if descriptor is None:
@@ -199,7 +199,7 @@ class SleeveProcess:
             return False
         except OSError as error:
             # Either the process has exited and the next one gets the full state, or the message is too large.
-            log.warning("cannot send %d bytes to the sleeve process: %s", len(packet), error)
+            log.warning("cannot send %d bytes to the forwarder: %s", len(packet), error)
         return True
 
     def _close_control(self) -> None:

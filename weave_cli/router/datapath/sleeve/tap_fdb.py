@@ -1,6 +1,6 @@
 """Plans the bridge's forwarding entries for its TAP port. No I/O.
 
-The sleeve process reports the peer of each MAC address. Addresses at peers that VXLAN reaches get no entry,
+The forwarder reports the peer of each MAC address. Addresses at peers that VXLAN reaches get no entry,
 because the kernel learns them itself.
 """
 
@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Container, Mapping
 from dataclasses import dataclass
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +60,7 @@ class TapFdb:
         return MacChange(put=macs)
 
     def clear(self) -> MacChange:
-        """Forget all addresses, after the sleeve process has exited."""
+        """Forget all addresses, after the forwarder has exited."""
         drop = self.wanted()
         self._peer_by_mac.clear()
         self._seen.clear()

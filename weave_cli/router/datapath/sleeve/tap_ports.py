@@ -1,4 +1,4 @@
-"""The TAP device of each network, through which the sleeve process reaches the network's bridge."""
+"""The TAP device of each network, through which the forwarder reaches the network's bridge."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Collection, Container, Mapping
 
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.host.devices.bridge_ports import find_port_mtu
 from weave_cli.host.devices.fdb import TapEntries
 from weave_cli.host.devices.tap import ensure_tap_port, open_tap
@@ -32,7 +32,7 @@ log = logging.getLogger(__name__)
 
 
 class TapPort:
-    """A TAP device: its file descriptor, shared with the sleeve process, and its forwarding entries."""
+    """A TAP device: its file descriptor, shared with the forwarder, and its forwarding entries."""
 
     def __init__(self, network: Network, find_admitted: Callable[[Network], Admitted]) -> None:
         self.network = network
@@ -77,7 +77,7 @@ class TapPort:
             log.warning("%s", error)
 
     def close(self) -> None:
-        """Close the TAP device's descriptor. The device is gone once the sleeve process has closed it too."""
+        """Close the TAP device's descriptor. The device is gone once the forwarder has closed it too."""
         if self.descriptor is not None:
             os.close(self.descriptor)
         if self._entries is not None:
@@ -86,7 +86,7 @@ class TapPort:
 
 
 class TapPorts:
-    """The TAP ports of all networks, and the sleeve process's view of those networks."""
+    """The TAP ports of all networks, and the forwarder's view of those networks."""
 
     def __init__(self, process: SleeveProcess, limit: NetworkLimit) -> None:
         self._process = process

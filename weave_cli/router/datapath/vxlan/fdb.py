@@ -15,7 +15,7 @@ from contextlib import suppress
 from typing import Final, TypeVar
 
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.changes import receive_event
 from weave_cli.host.devices.fdb import (
@@ -289,9 +289,9 @@ class VxlanFdb:
                 del self._admitted[address]
 
     async def _update(self) -> None:
-        """Update the kernel, and report what is left for the sleeve process to carry.
+        """Update the kernel, and report what is left for the forwarder to carry.
 
-        The sleeve process takes over before an entry is removed, and stops after one was added: a broadcast
+        The forwarder takes over before an entry is removed, and stops after one was added: a broadcast
         may briefly arrive twice, but none is lost. Changes made during an update are batched into the next
         one, because many cost no more than one.
         """

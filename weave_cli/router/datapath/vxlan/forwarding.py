@@ -4,7 +4,7 @@
   that heartbeats arrive.
 - The all-zeros address, which the kernel floods to, points to every neighbour that VXLAN reaches, except for
   relays. A relay forwards our broadcasts to others and needs their source peer, which VXLAN cannot carry, so
-  the sleeve process sends them there.
+  the forwarder sends them there.
 - Relays have an entry under an unused group address instead, so that the next run knows that VXLAN reaches
   them.
 
@@ -18,7 +18,7 @@ from collections.abc import Collection, Container, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.networks import AUTOMATIC, Network
 from weave_cli.net.overlays import FLOOD_MAC, FdbEntry, Forwarding, TunnelPeer
 from weave_cli.router.datapath.overlay.device_macs import heartbeat_mac, overlay_mac

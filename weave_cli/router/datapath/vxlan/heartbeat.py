@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
 
-from weave_cli.base.names import PeerName, pack_peer_name, unpack_peer_name
+from weave_cli.base.peer_names import PeerName, pack_peer_name, unpack_peer_name
 from weave_cli.net.networks import HEARTBEAT_ETHERTYPE
 from weave_cli.router.datapath.overlay.device_macs import heartbeat_mac, overlay_mac
 

@@ -11,8 +11,9 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
+from weave_cli.base.constants import BRIDGE
 from weave_cli.base.errors import HostError
-from weave_cli.base.names import BRIDGE, PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.host.netlink.ip_sockets import (
     PMTUDISC_PROBE,
     family_of,

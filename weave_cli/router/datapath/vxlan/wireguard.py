@@ -25,7 +25,7 @@ import struct
 from dataclasses import dataclass
 from typing import Final
 
-from weave_cli.base.names import PeerName, pack_peer_name
+from weave_cli.base.peer_names import PeerName, pack_peer_name
 from weave_cli.net.addresses import format_address, is_ipv6, parse_address
 from weave_cli.net.overlays import TUNNEL_SUBNET
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Cidr
 from weave_cli.net.network_limit import ListedNetwork, NetworkLimit
 from weave_cli.router.dns.records.resolver import LazyClient, NameResolver

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence, Set
 from typing import NamedTuple
 
-from weave_cli.router.dns.records.table import Member, RecordTable, fold_relative
+from weave_cli.router.dns.records.table import NetworkContainer, RecordTable, fold_relative
 from weave_cli.router_api.compose_services import ComposeService
 from weave_cli.router_api.container_records import ContainerRecord
 
@@ -30,7 +30,7 @@ class OwnService(NamedTuple):
         """Whether a container that has the name on these networks has taken the removed service's place."""
         return record.project not in self.earlier_projects and not self.vacated_networks.isdisjoint(networks)
 
-    def admits_member(self, member: Member) -> bool:
+    def admits_member(self, member: NetworkContainer) -> bool:
         record = member.stored.record
         return self.admits(record) or self.is_succeeded_by(record, (member.endpoint.network_id,))
 
@@ -76,8 +76,8 @@ def find_own_service(records: RecordTable, name: str, client: ContainerRecord) -
 
 
 def select_own(
-    records: RecordTable, name: str, client: ContainerRecord, members: list[Member]
-) -> list[Member]:
+    records: RecordTable, name: str, client: ContainerRecord, members: list[NetworkContainer]
+) -> list[NetworkContainer]:
     """Select among the matches of NAME.NETWORK. It may mean another project if ours has no NAME there."""
     if all(member.stored.record.project == client.project for member in members):
         return members

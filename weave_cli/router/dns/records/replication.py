@@ -12,7 +12,7 @@ from itertools import islice
 from typing import Final, NamedTuple, Protocol
 
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.router.dns.records.messages import (
     MAX_HOST_BYTES,
     MAX_RECORD_BYTES,

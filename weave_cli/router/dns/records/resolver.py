@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Final, NamedTuple, TypeVar
 
-from weave_cli.base.names import EXTERN_OWNER, MESH_NETWORK, NEAREST_LABEL, PeerName
+from weave_cli.base.constants import EXTERN_OWNER, MESH_NETWORK, NEAREST_LABEL
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.dns_names import find_wildcard, split_name
 from weave_cli.net.roles import Role
 from weave_cli.router.dns.records.own_service import OwnService, find_own_service, is_service_name, select_own
 from weave_cli.router.dns.records.reserved_names import TASKS_PREFIX, list_reservations
 from weave_cli.router.dns.records.services import NameUse
-from weave_cli.router.dns.records.table import Member, RecordTable, fold_relative
+from weave_cli.router.dns.records.table import NetworkContainer, RecordTable, fold_relative
 from weave_cli.router.dns.registry.entries import NameEntry
 from weave_cli.router.dns.registry.previous_names import RecoveringNames
 from weave_cli.router.dns.registry.registry import NameRegistry
@@ -120,7 +121,9 @@ class NameResolver:
         name = self._reverse_scoped(address, members, client) or self._reverse_explicit(address)
         return ReverseName(name, client.get().client, client.get().is_pending)
 
-    def _reverse_scoped(self, address: int, members: Sequence[Member], client: LazyClient) -> str | None:
+    def _reverse_scoped(
+        self, address: int, members: Sequence[NetworkContainer], client: LazyClient
+    ) -> str | None:
         """NAME.NETWORK, or ID.NETWORK if the former does not lead the client back to only this container."""
         networks = {endpoint.network_id: endpoint.network_name for endpoint in client.get().endpoints}
         for stored, endpoint in (member for member in members if member.endpoint.network_id in networks):
@@ -287,7 +290,7 @@ class NameResolver:
 
     def _find_scoped(
         self, name: str, question: Question, client: LazyClient, own: OwnService | None
-    ) -> Sequence[Member]:
+    ) -> Sequence[NetworkContainer]:
         """The containers whose addresses the client gets for a name without the domain."""
         if question.skips_aliases and (self._records.find_name(name) or self._records.find_link(name)):
             return ()
@@ -308,7 +311,7 @@ class NameResolver:
             members = list(filter(own.admits_member, members))
         return self._select_live([member for member in members if member.stored.record.id in replicas])
 
-    def _find_named_with_domain(self, question: Question, client: LazyClient) -> Sequence[Member]:
+    def _find_named_with_domain(self, question: Question, client: LazyClient) -> Sequence[NetworkContainer]:
         """Containers such as `--name bar.weave.local`, whose explicit name has the domain twice."""
         name = fold_relative(question.name)
         if not question.is_in_domain or not self._names.find(f"{name}{self._suffix}."):
@@ -319,13 +322,13 @@ class NameResolver:
             return ()
         return self._find_scoped(name, question, client, None)
 
-    def _find_by_id(self, name: str) -> list[Member]:
+    def _find_by_id(self, name: str) -> list[NetworkContainer]:
         """The container ID.NETWORK. It resolves for all clients, since all get it from reverse lookups."""
         if name.find(".") != _SHORT_ID_LENGTH:
             return []
         return [m for m in self._records.find_name(name[:_SHORT_ID_LENGTH]) if _format_id_name(m) == name]
 
-    def _find_members(self, name: str, client: LazyClient, *, allows_host: bool) -> list[Member]:
+    def _find_members(self, name: str, client: LazyClient, *, allows_host: bool) -> list[NetworkContainer]:
         """The containers that have this name, or NAME.NETWORK, on a network where the client reaches them."""
         if members := [m for m in self._follow_links(name, client) if not client.is_blocked(m.endpoint)]:
             return members
@@ -344,7 +347,7 @@ class NameResolver:
                 members += select_own(self._records, short_name, record, found) if record else found
         return [member for member in members if not client.is_blocked(member.endpoint)]
 
-    def _follow_links(self, name: str, client: LazyClient) -> Iterator[Member]:
+    def _follow_links(self, name: str, client: LazyClient) -> Iterator[NetworkContainer]:
         if not self._records.has_links():
             return
         for alias, network in ((name, ""), *split_name(name)):
@@ -356,7 +359,7 @@ class NameResolver:
                         if member.endpoint.network_id == endpoint.network_id:
                             yield member
 
-    def _without_ambiguous(self, members: Sequence[Member]) -> list[Member]:
+    def _without_ambiguous(self, members: Sequence[NetworkContainer]) -> list[NetworkContainer]:
         """Drop remote addresses that are also used, on another host, by a container without this name."""
         named = {member.stored.record.id for member in members}
         kept = []
@@ -367,9 +370,9 @@ class NameResolver:
                 if not self._is_ambiguous(address, stored.origin, endpoint, named)
             )
             if unique == endpoint.addresses:
-                kept.append(Member(stored, endpoint))
+                kept.append(NetworkContainer(stored, endpoint))
             elif unique:
-                kept.append(Member(stored, endpoint._replace(addresses=unique)))
+                kept.append(NetworkContainer(stored, endpoint._replace(addresses=unique)))
         return kept
 
     def _without_ambiguous_entries(self, entries: Sequence[NameEntry]) -> Sequence[NameEntry]:
@@ -396,15 +399,15 @@ class NameResolver:
             for other in self._records.find_address(address)
         )
 
-    def _is_live(self, member: Member) -> bool:
+    def _is_live(self, member: NetworkContainer) -> bool:
         return not member.stored.is_former and member.stored.origin not in self._registry.silent
 
-    def _select_live(self, members: Sequence[Member]) -> Sequence[Member]:
+    def _select_live(self, members: Sequence[NetworkContainer]) -> Sequence[NetworkContainer]:
         members = _prefer(self._without_ambiguous(members), self._is_live)
         return _prefer(members, lambda member: member.stored.record.health is not Health.STOPPING)
 
 
-def _list_addresses(members: Sequence[Member], question: Question) -> list[int]:
+def _list_addresses(members: Sequence[NetworkContainer], question: Question) -> list[int]:
     # A container that shares several networks with the client must not get more requests than others.
     chosen: dict[tuple[int, str], list[int]] = {}
     for stored, endpoint in members:
@@ -413,7 +416,7 @@ def _list_addresses(members: Sequence[Member], question: Question) -> list[int]:
     return [address for addresses in chosen.values() for address in addresses]
 
 
-def _format_id_name(member: Member) -> str:
+def _format_id_name(member: NetworkContainer) -> str:
     return fold_relative(f"{member.stored.record.id[:_SHORT_ID_LENGTH]}.{member.endpoint.network_name}")
 
 

@@ -6,7 +6,7 @@ import logging
 from collections.abc import Callable, Iterable, Mapping, Set
 from typing import Final, NamedTuple
 
-from weave_cli.base.names import PeerName, format_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.router.dns.registry.entries import fold_name
 from weave_cli.router.store.formats import ANY_NETWORK
 from weave_cli.router_api.compose_services import ComposeService

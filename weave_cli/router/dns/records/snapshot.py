@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.host.system.identity import read_boot_id
 from weave_cli.router.dns.records.replication import FormerRecords
 from weave_cli.router.dns.registry.stored_names import MAX_SNAPSHOT_AGE_S

@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Set
 from typing import Final
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router_api.container_records import shorten_id
 
 #: How long a name outlives its container, so that clients do not ask public DNS while it is recreated.

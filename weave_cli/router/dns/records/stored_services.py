@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.json_values import Json
-from weave_cli.base.names import PeerName, format_peer_name, parse_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.host.system.identity import read_boot_id
 from weave_cli.router.dns.records.services import NameUse, Removal
 from weave_cli.router.dns.records.table import RecordTable

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import islice
 from typing import Final, NamedTuple
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.dns.records.services import NameUse, ServiceTable
 from weave_cli.router.dns.records.stopped_names import ScopedName, StoppedNames
 from weave_cli.router.dns.registry.entries import fold_name
@@ -32,7 +32,7 @@ class StoredRecord(NamedTuple):
     is_former: bool = False
 
 
-class Member(NamedTuple):
+class NetworkContainer(NamedTuple):
     """A container on one network."""
 
     stored: StoredRecord
@@ -42,7 +42,7 @@ class Member(NamedTuple):
 class _MemberIndex:
     def __init__(self, list_keys: Callable[[EndpointRecord], Iterable[str]]) -> None:
         self._list_keys = list_keys
-        self.members: dict[str, tuple[Member, ...]] = {}
+        self.members: dict[str, tuple[NetworkContainer, ...]] = {}
         #: The keys with more than one member.
         self.repeated: set[str] = set()
 
@@ -59,11 +59,11 @@ class _MemberIndex:
             else:
                 self.repeated.discard(key)
 
-    def _group(self, stored: StoredRecord | None) -> dict[str, list[Member]]:
-        groups: dict[str, list[Member]] = {}
+    def _group(self, stored: StoredRecord | None) -> dict[str, list[NetworkContainer]]:
+        groups: dict[str, list[NetworkContainer]] = {}
         if stored is not None:
             for endpoint in stored.record.endpoints:
-                member = Member(stored, endpoint)
+                member = NetworkContainer(stored, endpoint)
                 for key in set(self._list_keys(endpoint)) - {""}:
                     groups.setdefault(key, []).append(member)
         return groups
@@ -120,7 +120,7 @@ class RecordTable:
         stored = self.records_of(origin).get(container)
         return None if stored is None else stored.record
 
-    def find_name(self, name: str) -> tuple[Member, ...]:
+    def find_name(self, name: str) -> tuple[NetworkContainer, ...]:
         return self._by_name.members.get(name, ())
 
     def find_networks(self, name: str) -> set[str]:
@@ -128,17 +128,17 @@ class RecordTable:
         current = {member.endpoint.network_id for member in self.find_name(name)}
         return current.union(self._former_networks.get(name, ()))
 
-    def find_address(self, address: int) -> tuple[Member, ...]:
+    def find_address(self, address: int) -> tuple[NetworkContainer, ...]:
         return self._by_address.members.get(str(address), ())
 
     def list_repeated_addresses(self) -> list[int]:
         """The addresses that are in more than one record. Only for the thread that changes the table."""
         return list(map(int, self._by_address.repeated))
 
-    def find_interface(self, interface: str) -> tuple[Member, ...]:
+    def find_interface(self, interface: str) -> tuple[NetworkContainer, ...]:
         return self._by_interface.members.get(interface, ())
 
-    def find_link(self, alias: str) -> tuple[Member, ...]:
+    def find_link(self, alias: str) -> tuple[NetworkContainer, ...]:
         """The containers that have a link with this alias."""
         return self._by_link.members.get(alias, ())
 

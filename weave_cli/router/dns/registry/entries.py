@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Final
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Cidr, is_address6
 from weave_cli.net.ipv6 import find_ipv4
 

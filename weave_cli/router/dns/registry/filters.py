@@ -6,7 +6,8 @@ import re
 from collections.abc import Callable, Collection, Container, Iterable, Sequence
 from typing import Final
 
-from weave_cli.base.names import EXTERN_OWNER, PeerName
+from weave_cli.base.constants import EXTERN_OWNER
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Cidr
 from weave_cli.router.dns.registry.entries import NameEntry
 

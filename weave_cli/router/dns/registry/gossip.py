@@ -8,7 +8,7 @@ from typing import Any, Final, Self
 
 from weave_cli.base.clock import ToUnix, same_time
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import is_address6
 from weave_cli.router.dns.registry.entries import (
     Identity,

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from weave_cli.base.clock import ToUnix, same_time
 from weave_cli.base.connection_failures import CLOCK_SKEW_LIMIT_S, Failure, PeerRejectedError
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Cidr
 from weave_cli.router.dns.registry.entries import (
     EntryIndex,

@@ -14,9 +14,10 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
+from weave_cli.base.constants import EXPOSE_OWNER, EXTERN_OWNER
 from weave_cli.base.errors import UsageError
 from weave_cli.base.json_values import Json, JsonError
-from weave_cli.base.names import EXPOSE_OWNER, EXTERN_OWNER, PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.host.system.identity import read_boot_id
 from weave_cli.net.addresses import Cidr, parse_any_cidr
 from weave_cli.net.ipv6 import find_ipv4

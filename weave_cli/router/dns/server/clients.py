@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
 from weave_cli.base.clock import read_steady
+from weave_cli.base.constants import BRIDGE
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import BRIDGE
 from weave_cli.host.devices import container_links
 from weave_cli.host.devices.container_links import ContainerLink
 from weave_cli.host.netlink.ip_sockets import read_ip

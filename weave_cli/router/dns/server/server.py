@@ -17,8 +17,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
+from weave_cli.base.constants import DNS_PORT
 from weave_cli.base.host_port import WILDCARDS, join_host_port
-from weave_cli.base.names import DNS_PORT
 from weave_cli.daemon.event_loop import run_event_loop
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.system.host_names import read_resolv_conf

@@ -14,10 +14,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, Protocol
 
+from weave_cli.base.constants import DOCKER_BRIDGE, SPARE_DNS_PORT
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError, UsageError
 from weave_cli.base.host_port import join_host_port, parse_listener
-from weave_cli.base.names import DOCKER_BRIDGE, SPARE_DNS_PORT
 from weave_cli.host.netlink.interfaces import find_dns_address
 from weave_cli.host.netlink.ip_sockets import IP_FREEBIND, family_of, has_ipv6, make_socket_address
 from weave_cli.host.netlink.links import dump_interfaces

@@ -6,8 +6,9 @@ import asyncio
 import logging
 from collections.abc import Set
 
+from weave_cli.base.constants import BRIDGE
 from weave_cli.base.host_port import host_of
-from weave_cli.base.names import BRIDGE, PeerName, format_peer_name
+from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.devices.bridge_addresses import list_addresses_or_warn
 from weave_cli.host.netlink.links import remove_link

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from weave_cli.base.durations import MAX_LEASE_S, MIN_LEASE_S
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import UNKNOWN_PEER, PeerName
+from weave_cli.base.peer_names import UNKNOWN_PEER, PeerName
 from weave_cli.router.ipam.messages import RING, decode_ring, encode_ring
 from weave_cli.router.ipam.ring import Ring
 from weave_cli.router.wire.gob_decode import decode_stream

@@ -17,7 +17,7 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 from typing import Final
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Range
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.ipam.interfaces import LeaseListener

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from typing import Final, Protocol
 
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import UNKNOWN_PEER, PeerName
+from weave_cli.base.peer_names import UNKNOWN_PEER, PeerName
 from weave_cli.router.ipam.leases.messages import Ballot, Kind, Lease, Message, decode_message, encode_message
 from weave_cli.router.ipam.ring import Ring
 
@@ -31,7 +31,7 @@ def renewal_gap_s(lease: Lease) -> float:
 
 
 @dataclass(slots=True, kw_only=True)
-class Record:
+class LeaseRecord:
     """This host's vote on one lease. The times are uptimes, and start again when the router does."""
 
     heard_at: float
@@ -74,7 +74,7 @@ class LeaseTable:
         self._read_ring = read_ring
         self._is_reachable = is_reachable
         self.records = {
-            saved.host: Record(
+            saved.host: LeaseRecord(
                 heard_at=uptime(),
                 promised=saved.ballot,
                 accepted=saved.accepted,
@@ -84,12 +84,12 @@ class LeaseTable:
             for saved in map(decode_message, store.load_leases())
         }
 
-    def open(self, host: PeerName, lease: Lease) -> Record:
+    def open(self, host: PeerName, lease: Lease) -> LeaseRecord:
         """The host's record. A new one starts with this lease, which any accepted one overrides."""
         if host not in self.records:
             if len(self.records) >= _MAX_RECORDS and host != self._us:
                 raise RemoteProtocolError("too many ephemeral hosts")
-            self.records[host] = Record(heard_at=self._uptime(), lease=lease)
+            self.records[host] = LeaseRecord(heard_at=self._uptime(), lease=lease)
         return self.records[host]
 
     def promise(self, host: PeerName, ballot: Ballot) -> bool:

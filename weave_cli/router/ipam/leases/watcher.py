@@ -15,12 +15,12 @@ from dataclasses import replace
 from typing import Final
 
 from weave_cli.base.errors import RouterError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.ipam.interfaces import LeaseListener
 from weave_cli.router.ipam.leases.messages import Lease
 from weave_cli.router.ipam.leases.rounds import LeaseRounds
-from weave_cli.router.ipam.leases.table import LeaseTable, Record, renewal_gap_s
+from weave_cli.router.ipam.leases.table import LeaseRecord, LeaseTable, renewal_gap_s
 
 log = logging.getLogger(__name__)
 
@@ -88,7 +88,9 @@ class LeaseWatcher:
                     record.heard_at = self._uptime()
                 self._check(host, record, now, is_owner=host in owners, is_leaving=is_leaving)
 
-    def _check(self, host: PeerName, record: Record, now: float, *, is_owner: bool, is_leaving: bool) -> None:
+    def _check(
+        self, host: PeerName, record: LeaseRecord, now: float, *, is_owner: bool, is_leaving: bool
+    ) -> None:
         """Take the next step for a lease: remind its host, take over, or forget it."""
         is_forced = host in self._rounds.manual_removals
         is_alive = self._is_reachable(host) or (self._is_refused(host) and not is_forced)
@@ -113,7 +115,7 @@ class LeaseWatcher:
         elif remaining_s < -_RETENTION_S:
             self._table.delete(host)
 
-    def _remind(self, host: PeerName, record: Record) -> None:
+    def _remind(self, host: PeerName, record: LeaseRecord) -> None:
         """Send its lease to a host that has stopped renewing: it may have lost its data."""
         uptime = self._uptime()
         last_contact = max(record.heard_at, record.busy_at)
@@ -122,7 +124,7 @@ class LeaseWatcher:
             record.busy_at = uptime
             self._rounds.reject(host, host)  # a rejection carries our record of the lease
 
-    def _should_take_over(self, record: Record, *, expired_s: float) -> bool:
+    def _should_take_over(self, record: LeaseRecord, *, expired_s: float) -> bool:
         """Whether this host is the one to propose the takeover of an expired lease now."""
         lease = record.lease
         has_something_to_decide = lease.seconds > 0 or self._table.is_pending(lease)

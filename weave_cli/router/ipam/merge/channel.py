@@ -28,7 +28,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from weave_cli.base.connection_failures import MergeObstacle, MeshSide, MeshSides, PeerRejectedError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.ipam.founding import TextStore
 from weave_cli.router.ipam.merge.messages import (

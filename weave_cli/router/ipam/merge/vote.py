@@ -31,7 +31,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.ipam.allocator import Allocator
 from weave_cli.router.ipam.founding import TextStore
 from weave_cli.router.ipam.merge.messages import (

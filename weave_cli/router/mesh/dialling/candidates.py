@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from weave_cli.base.connection_failures import PASSWORD_MISMATCHES, FailureCode
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.name_conflicts import read_since
 from weave_cli.router.wire.intro import Features
 

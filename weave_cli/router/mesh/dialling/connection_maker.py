@@ -11,7 +11,7 @@ from typing import Final
 
 from weave_cli.base.connection_failures import Failure
 from weave_cli.base.host_port import host_of
-from weave_cli.base.names import UNKNOWN_PEER, PeerName
+from weave_cli.base.peer_names import UNKNOWN_PEER, PeerName
 from weave_cli.router.mesh.dialling.candidates import Candidate, Candidates, MemberAddresses
 from weave_cli.router.mesh.dialling.direct_targets import DirectTargets
 from weave_cli.router.mesh.dialling.schedule import DialPlan, Targets

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from weave_cli.base.connection_failures import SELF_CONNECTION
 from weave_cli.base.host_port import host_of
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.dialling.schedule import DirectTarget, Targets
 from weave_cli.router.mesh.local_peer import LocalPeer
 from weave_cli.router.mesh.peers import Peer, PeerTable

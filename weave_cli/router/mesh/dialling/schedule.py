@@ -28,7 +28,7 @@ from typing import Final
 from weave_cli.base.backoff import Backoff
 from weave_cli.base.connection_failures import DIAL_FAILURES, PASSWORD_FAILURES, Failure, FailureCode
 from weave_cli.base.host_port import split_host_port
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.dialling.pace import DialPace
 
 #: Each wait is 0.5 to 1.5 times the interval, also at the maxima below.

@@ -3,8 +3,8 @@
 import pytest
 
 from tests.advice import decided
-from weave_cli.attach.traefik_settings import list_used_labels
 from weave_cli.cli.doctor.checks.withheld_labels import find_withheld_labels
+from weave_cli.registrar.traefik_settings import list_used_labels
 
 
 def check(*, args=(), env=(), older=(), prefixes=("traefik.",)):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from weave_cli.base.names import GLOBAL_DRIVER, ISOLATED_OPTION, LABEL, MESH_DRIVER
+from weave_cli.base.constants import GLOBAL_DRIVER, ISOLATED_OPTION, LABEL, MESH_DRIVER
 from weave_cli.cli.doctor.connectivity import containers
 from weave_cli.net.container_isolation import ISOLATE_CONTAINERS
 

@@ -19,7 +19,7 @@ from weave_cli.cli.doctor.connectivity.results import (
     find_notice,
     judge_by_heartbeats,
 )
-from weave_cli.router_api.report.host_states import Host, HostState
+from weave_cli.diagnosis.host_states import Host, HostCondition
 from weave_cli.router_api.report.mesh import FallbackCode
 
 _UP = RouterLink(state="established", overlay="vxlan")
@@ -138,19 +138,19 @@ def test_the_advice_on_lost_large_packets_respects_the_minimum_of_ipv6(has_ipv6:
 @pytest.mark.parametrize(
     ("state", "path", "verdict"),
     [
-        (HostState.OK, "wireguard", "all 1 ok"),
-        (HostState.SLOW, "sleeve", "all 1 ok"),
-        (HostState.CONNECTING, "via relay", "all 1 ok"),
+        (HostCondition.OK, "wireguard", "all 1 ok"),
+        (HostCondition.SLOW, "sleeve", "all 1 ok"),
+        (HostCondition.CONNECTING, "via relay", "all 1 ok"),
         (
-            HostState.CONNECTING,
+            HostCondition.CONNECTING,
             "",
             "1 of 1 FAILED",
         ),  # where UDP is blocked, each new attempt starts like this
-        (HostState.NOT_RESPONDING, "", "1 of 1 FAILED"),
+        (HostCondition.NOT_RESPONDING, "", "1 of 1 FAILED"),
         (None, "", "1 of 1 FAILED"),
     ],
 )
-def test_a_limited_host_passes_if_heartbeats_do(state: HostState | None, path: str, verdict: str) -> None:
+def test_a_limited_host_passes_if_heartbeats_do(state: HostCondition | None, path: str, verdict: str) -> None:
     result = judge_by_heartbeats("home", state and Host(key="", label="home", state=state, path=path))
     _, explanation, *_, summary = format_results([result])
     assert "not tested: it has --only-networks" in explanation

@@ -1,4 +1,4 @@
-"""Builds IPv4 frames and sleeve process messages for tests."""
+"""Builds IPv4 frames and forwarder messages for tests."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import get_args
 
 from hypothesis import strategies as st
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.packets import internet_checksum
 from weave_cli.router.datapath.forwarder.messages import Message, ToProcess, ToRouter
 from weave_cli.router.datapath.overlay.interface import VxlanMode

@@ -26,7 +26,7 @@ from tests.fakes.sleeve_forwarder import (
 )
 from tests.fakes.sleeve_frames import PeerFrame, decode_frames, encode_frames
 from tests.unit.router.datapath.forwarder.builders import DF, MESSAGES, ip_frame
-from weave_cli.base.names import PeerName, pack_peer_name
+from weave_cli.base.peer_names import PeerName, pack_peer_name
 from weave_cli.net.addresses import parse_subnet
 from weave_cli.router.datapath.forwarder.checksum_offload import Captured, complete_checksum
 from weave_cli.router.datapath.forwarder.encryption import PacketOpener, PacketSealer

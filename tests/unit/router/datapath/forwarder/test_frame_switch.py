@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.networks import AUTOMATIC
 from weave_cli.router.datapath.forwarder.frame_switch import Copy, FrameSwitch
 from weave_cli.router.datapath.forwarder.mac_table import ECHO_WINDOW_S, MAC_LIFETIME_S, MAX_MACS, MacTable

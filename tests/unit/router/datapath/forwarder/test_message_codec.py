@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.unit.router.datapath.forwarder.builders import MAC_ADDRESSES, MESSAGES
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.datapath.forwarder.message_codec import decode_message, encode_message
 from weave_cli.router.datapath.forwarder.messages import (
     MAX_MESSAGE_LEN,
@@ -47,7 +47,7 @@ def test_invalid_bytes_raise_only_value_error(packet: bytes) -> None:
 
 @pytest.mark.parametrize("packet", [b"", b"\0", b"\xff", encode_message(ForgetNeighbour(conn_id=1))[:-1]])
 def test_invalid_message_has_a_clear_error(packet: bytes) -> None:
-    with pytest.raises(ValueError, match="invalid sleeve process message"):
+    with pytest.raises(ValueError, match="invalid forwarder message"):
         decode_message(packet)
 
 

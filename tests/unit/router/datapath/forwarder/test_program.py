@@ -1,10 +1,10 @@
-"""The command line of the sleeve process."""
+"""The command line of the forwarder."""
 
 from __future__ import annotations
 
 import pytest
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.datapath.forwarder.program import Arguments, parse_arguments
 
 NAME = "7a:00:00:00:00:01"

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from tests.fakes.sleeve_frames import PeerFrame, decode_frames, encode_frames
 from tests.vectors.load import load
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.datapath.forwarder.encryption import PacketOpener, PacketSealer, ReplayWindow
 from weave_cli.router.datapath.forwarder.sleeve_packets import (
     PLAIN_PACKET_OVERHEAD,

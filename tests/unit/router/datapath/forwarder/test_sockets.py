@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.datapath.forwarder.local_address import read_local_ip
 from weave_cli.router.datapath.forwarder.message_codec import decode_message
 from weave_cli.router.datapath.forwarder.messages import BroadcastWanted, MacForgotten, MacLearned, Message

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.datapath.mtu.agreement import (
     DEPARTURE_S,
     RISE_DELAY_S,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.datapath.forwarder.sleeve_packets import HEARTBEAT_LEN, path_overhead
 from weave_cli.router.datapath.overlay.interface import ControlReady, Neighbour
 from weave_cli.router.datapath.sleeve.connection import LinkChanged, SleeveConnection, SpecialReady

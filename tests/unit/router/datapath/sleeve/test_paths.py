@@ -1,4 +1,4 @@
-"""SleevePaths without a sleeve process."""
+"""SleevePaths without a forwarder."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.network_limit import NetworkLimit
 from weave_cli.router.datapath.connection import Connection
 from weave_cli.router.datapath.forwarder.messages import MacWithdrawn, Message, SetNeighbour

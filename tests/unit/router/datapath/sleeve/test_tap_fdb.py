@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.datapath.sleeve.tap_fdb import MacChange, TapFdb
 
 ONE, TWO = PeerName(1), PeerName(2)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.datapath.overlay.interface import ControlReady, Neighbour
 from weave_cli.router.datapath.vxlan.connection import HeartbeatReady, VxlanConnection
 from weave_cli.router.datapath.vxlan.heartbeat import Heartbeat, HeartbeatKind, decode_heartbeat

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.overlays import FLOOD_MAC, FdbEntry, Forwarding
 from weave_cli.router.datapath.overlay.device_macs import bridge_mac, heartbeat_mac, overlay_mac
 from weave_cli.router.datapath.overlay.interface import Neighbour, VxlanMode, negotiate

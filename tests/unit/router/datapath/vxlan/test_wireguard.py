@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Cidr, parse_cidr
 from weave_cli.net.overlays import FLOOD_MAC, FdbEntry, TunnelPeer, choose_ports
 from weave_cli.router.datapath.overlay.device_macs import overlay_mac

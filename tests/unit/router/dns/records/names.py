@@ -11,7 +11,7 @@ from tests.fakes.names import make_resolver
 from tests.fakes.records import make_record
 from tests.unit.router.dns.registry_harness import OTHER, US, make_harness
 from tests.unit.router.dns.server.in_memory import records_of
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.dns.records.messages import shared_part
 from weave_cli.router.dns.records.table import RecordTable, StoredRecord
 from weave_cli.router.dns.registry.entries import NameEntry

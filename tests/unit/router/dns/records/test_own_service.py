@@ -9,8 +9,9 @@ from tests.fakes.records import make_record
 from tests.unit.router.dns.records.names import Names
 from tests.unit.router.dns.registry_harness import OTHER, THIRD, US
 from weave_cli.attach.records import read_project
+from weave_cli.base.constants import PROJECT_LABEL
 from weave_cli.base.errors import UsageError
-from weave_cli.base.names import PROJECT_LABEL, format_peer_name
+from weave_cli.base.peer_names import format_peer_name
 from weave_cli.cli.doctor.checks.hidden_services import find_hidden_services
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.plugin.compose_services import derive_services

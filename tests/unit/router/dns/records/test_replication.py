@@ -9,7 +9,7 @@ import pytest
 from tests.fakes.directory import NullChannel
 from tests.fakes.records import FakeTopology, make_record
 from weave_cli.base.errors import RemoteProtocolError, UsageError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.dns.records import replication
 from weave_cli.router.dns.records.messages import (
     Digest,

@@ -7,7 +7,7 @@ import pytest
 from tests.fakes.records import make_record
 from tests.unit.router.dns.records.names import Names
 from tests.unit.router.dns.registry_harness import NOW, OTHER, THIRD, US, entry
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import parse_address, parse_cidr
 from weave_cli.router.dns.records.messages import shared_part
 from weave_cli.router.dns.records.table import MAX_FORMER_NAMES, RecordTable, StoredRecord

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from weave_cli.base.names import EXTERN_OWNER, PeerName
+from weave_cli.base.constants import EXTERN_OWNER
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Cidr, format_address, parse_address, parse_cidr
 from weave_cli.router.dns.registry.entries import NameEntry
 from weave_cli.router.dns.registry.filters import without_unreachable

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from tests.unit.router.dns.registry_harness import entry_of
 from tests.vectors.load import load
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.dns.registry.entries import NameEntry, merge_entries
 from weave_cli.router.dns.registry.gossip import (
     NameGossip,

@@ -21,8 +21,9 @@ from tests.unit.router.dns.registry_harness import (
     make_harness,
 )
 from tests.vectors.load import load
+from weave_cli.base.constants import EXTERN_OWNER
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import EXTERN_OWNER, parse_peer_name
+from weave_cli.base.peer_names import parse_peer_name
 from weave_cli.router.dns.registry.entries import NameEntry
 from weave_cli.router.dns.registry.gossip import decode_message, encode_message
 from weave_cli.router.dns.registry.registry import REPEAT_AFTER_S, TOMBSTONE_LIFE_S

@@ -5,7 +5,7 @@ import pytest
 from tests.fakes.mesh_nodes import features_of, make_node
 from tests.fakes.names import lookup
 from weave_cli.base.connection_failures import Failure, FailureCode
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.dns.registry.entries import NameEntry
 from weave_cli.router.dns.registry.gossip import decode_message, encode_message
 from weave_cli.router.dns.registry.registry import CHANNEL, NameRegistry

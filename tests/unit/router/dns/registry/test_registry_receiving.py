@@ -18,7 +18,7 @@ from tests.unit.router.dns.registry_harness import (
     make_harness,
 )
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.dns.registry import registry as registry_module
 from weave_cli.router.dns.registry.entries import NameEntry, storage_order
 from weave_cli.router.dns.registry.gossip import (

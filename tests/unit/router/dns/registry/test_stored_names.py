@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from weave_cli.base.names import EXPOSE_OWNER, EXTERN_OWNER
+from weave_cli.base.constants import EXPOSE_OWNER, EXTERN_OWNER
 from weave_cli.net.addresses import parse_address, parse_cidr
 from weave_cli.router.dns.registry.stored_names import PersistentName, PersistentNames
 from weave_cli.router.store.database import Store

@@ -13,7 +13,7 @@ from tests.fakes.directory import AllPeersKnown, NullChannel
 from tests.fakes.names import lookup, make_resolver
 from tests.unit.router.dns.server.in_memory import ask, records_of
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import parse_any_address
 from weave_cli.router.dns.registry.gossip import decode_message
 from weave_cli.router.dns.registry.registry import NameRegistry

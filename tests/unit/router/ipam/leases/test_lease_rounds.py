@@ -7,7 +7,7 @@ import pytest
 
 from tests.fakes.allocators import FakeAllocatorMesh
 from weave_cli.base.errors import RemoteProtocolError, RouterError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.ipam.leases.messages import Ballot, Kind, Lease, Message, decode_message, encode_message
 from weave_cli.router.ipam.leases.own_lease import Leases, LeaseView

@@ -5,11 +5,11 @@ from unittest.mock import Mock
 import pytest
 
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Range
 from weave_cli.router.ipam.leases import table as lease_table
 from weave_cli.router.ipam.leases.messages import Ballot, Lease, decode_message
-from weave_cli.router.ipam.leases.table import LeaseTable, Record
+from weave_cli.router.ipam.leases.table import LeaseRecord, LeaseTable
 from weave_cli.router.ipam.ring import Entry, Ring
 
 US, HOST = PeerName(1), PeerName(9)
@@ -44,7 +44,7 @@ def test_only_a_renewal_opens_a_closed_lease_again(seconds, stays_closed):
 
 @pytest.mark.parametrize(("seconds", "remaining_s"), [(40, 34), (3600, 3620)])
 def test_a_lease_runs_from_the_first_renewal_that_is_missing(seconds, remaining_s):
-    assert Record(heard_at=100, lease=Lease(seconds=seconds)).remaining_s(110) == remaining_s
+    assert LeaseRecord(heard_at=100, lease=Lease(seconds=seconds)).remaining_s(110) == remaining_s
 
 
 def test_a_full_table_still_has_room_for_our_own_lease(monkeypatch):

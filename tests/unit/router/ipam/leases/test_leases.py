@@ -10,14 +10,14 @@ import pytest
 from tests.fakes.mesh_reports import absent_host_report
 from tests.fakes.router_disk import JournalStore
 from weave_cli.base.errors import RemoteProtocolError, UsageError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.cli.doctor.checks.daemons import check_allocator
+from weave_cli.diagnosis.host_states import list_hosts
 from weave_cli.net.addresses import Range
 from weave_cli.router.ipam.leases.messages import Ballot, Kind, Lease, Message, decode_message, encode_message
 from weave_cli.router.ipam.leases.table import LeaseTable
 from weave_cli.router.ipam.ring import Entry, Ring
 from weave_cli.router.options import parse_options
-from weave_cli.router_api.report.host_states import list_hosts
 
 US, HOST, VOTER = map(PeerName, (1, 2, 3))
 RING = Ring(Range(256, 512), [Entry(token=256, peer=VOTER, version=1000)])

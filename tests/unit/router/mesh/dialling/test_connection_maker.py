@@ -7,7 +7,7 @@ import pytest
 from tests.fakes.mesh_nodes import features_of, make_node
 from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.errors import RemoteProtocolError
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.dialling.schedule import DirectTarget
 from weave_cli.router.mesh.events import Dial
 from weave_cli.router.mesh.node import MeshNode

@@ -6,7 +6,7 @@ from collections.abc import Collection
 import pytest
 
 from weave_cli.base.connection_failures import SELF_CONNECTION, Failure, FailureCode
-from weave_cli.base.names import PeerName
+from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.dialling.connection_maker import Discovery
 from weave_cli.router.mesh.dialling.direct_targets import DirectTargets
 from weave_cli.router.mesh.dialling.schedule import DialPlan, DirectTarget, Targets

@@ -1,0 +1,1 @@
+"""Interprets the router's report: states, problems, and their fixes. No I/O."""

@@ -1,0 +1,1 @@
+"""This host's running daemons and their surroundings, as the commands and the other daemons reach them."""
