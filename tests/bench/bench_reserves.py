@@ -51,7 +51,7 @@ def measure(hosts: int, networks: int) -> Figures:
     state = peers[0].allocator.sender.encode_state(mesh.now)
     began = time.process_time()
     for peer in peers:
-        peer.allocator.on_gossip(state, mesh.now)
+        peer.allocator.exchange.on_gossip(state, mesh.now)
     gossip_s = (time.process_time() - began) / hosts
     pools = [peer.allocator.pool for peer in peers]
     return {

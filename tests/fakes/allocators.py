@@ -123,7 +123,7 @@ class FakePeer:
         self._outbox: list[tuple[PeerName | None, bytes | GossipData]] = []
         self._owners: dict[int, str] = {}
         self.allocator = self.make_allocator(self.journal.reopen(), self.journal)
-        self.allocator.channel = self
+        self.allocator.exchange.channel = self
 
     def make_allocator(self, saved: SavedState, journal: FakeJournal) -> Allocator:
         return Allocator(
@@ -219,14 +219,14 @@ class FakePeer:
         gained: list[int] = []
         self.do(
             lambda allocator: gained.append(
-                allocator.take_over(name, self.mesh.now, find_refusal=lambda _: "")
+                allocator.departures.take_over(name, self.mesh.now, find_refusal=lambda _: "")
             )
         )
         return sum(gained)
 
     def leave(self) -> None:
         """Hand over all ranges to another peer."""
-        self.do(lambda allocator: allocator.leave(self.mesh.now))
+        self.do(lambda allocator: allocator.departures.leave(self.mesh.now))
 
     def _settle(self) -> None:
         """Commit, then collect outcomes and messages, like the router's pump."""
@@ -297,7 +297,7 @@ class FakeAllocatorMesh:
     def gossip(self) -> None:
         """Run one round of periodic gossip."""
         for peer in list(self.peers.values()):
-            peer.do(lambda allocator, peer=peer: peer.gossip(allocator.complete_state(self.now)))  # type: ignore[misc]
+            peer.do(lambda allocator, peer=peer: peer.gossip(allocator.exchange.complete_state(self.now)))  # type: ignore[misc]
         self.deliver()
 
     def wait(self, seconds: float) -> None:
@@ -330,9 +330,9 @@ class FakeAllocatorMesh:
         def receive(allocator: Allocator) -> None:
             try:
                 if is_broadcast:
-                    allocator.on_broadcast(source, data, self.now)
+                    allocator.exchange.on_broadcast(source, data, self.now)
                 else:
-                    allocator.on_unicast(source, data, self.now)
+                    allocator.exchange.on_unicast(source, data, self.now)
             except RemoteProtocolError as error:  # would close the connection in a real mesh
                 self.errors.append(f"{name & 0xFF} from {source & 0xFF}: {error}")
 

@@ -189,7 +189,7 @@ class ApiRouter:
             rng=random.Random(2),
         )
         self.registry = NameRegistry(name=US, domain="weave.local.", directory=self.node)
-        self.node.open_channel("IPallocation", self.allocator)
+        self.node.open_channel("IPallocation", self.allocator.exchange)
         self.node.open_channel("nameserver", self.registry)
         self.addresses = AllocatorService(
             self.allocator,
@@ -329,7 +329,7 @@ class ApiRouter:
 
     async def leave(self) -> None:
         self.has_left = True
-        self.allocator.leave(self.clock())
+        self.allocator.departures.leave(self.clock())
         self.pump()
 
 

@@ -136,7 +136,7 @@ class RouterNetwork(FakeNetwork):
     def take_over(self, number: int, dead: int) -> int:
         """Run `weave rmpeer` on one host; returns the number of addresses gained."""
         self.guard.takes_over(peer_name(dead))
-        gained = self.cores[number].allocator.take_over(
+        gained = self.cores[number].allocator.departures.take_over(
             f"host{dead}", self.time_at(number), find_refusal=lambda _: ""
         )
         self.drain(self.stations[number])
@@ -147,7 +147,7 @@ class RouterNetwork(FakeNetwork):
         for ident in list(self.hosts[number].containers):
             self.remove(number, ident)
         self.cores[number].founding.leave()
-        self.cores[number].allocator.leave(self.time_at(number))
+        self.cores[number].allocator.departures.leave(self.time_at(number))
         self.drain(self.stations[number])
         self.run_for(1)
         self.stop(number)
@@ -229,7 +229,7 @@ class RouterNetwork(FakeNetwork):
                 is_observer=host.setup.is_observer,
                 count_peers=lambda: len(node.map_uids()),
             )
-        node.open_channel(ADDRESSES, allocator)
+        node.open_channel(ADDRESSES, allocator.exchange)
         node.open_channel(FOUNDING, founding)
         registry = NameRegistry(name=station.name, domain="weave.local.", directory=node)
         node.open_channel(NAMES, registry)

@@ -35,11 +35,11 @@ def check(data: bytes) -> None:
     try:
         match choice % 3:
             case 0:
-                peer.allocator.on_gossip(data[1:], mesh.now)
+                peer.allocator.exchange.on_gossip(data[1:], mesh.now)
             case 1:
-                peer.allocator.on_broadcast(_THEIRS, data[1:], mesh.now)
+                peer.allocator.exchange.on_broadcast(_THEIRS, data[1:], mesh.now)
             case 2:
-                peer.allocator.on_unicast(_THEIRS, data[1:], mesh.now)
+                peer.allocator.exchange.on_unicast(_THEIRS, data[1:], mesh.now)
     except RemoteProtocolError:
         pass
     peer.allocator.allocate(

@@ -143,7 +143,7 @@ def test_new_hosts_wait_for_the_ring_of_an_unreachable_target(targets: list[tupl
 
 def test_host_that_lost_its_data_does_not_divide_with_a_new_host() -> None:
     network = launch([(), (1,)])
-    network.cores[1].allocator.wait_for_peer(network.now + 75)
+    network.cores[1].allocator.wait.wait_for_peer(network.now + 75)
     network.run_for(60)
     assert list_divided(network) == []
 

@@ -194,7 +194,7 @@ def test_host_that_leaves_during_a_refill_keeps_nothing() -> None:
 
 def test_host_that_lost_data_grants_no_reserve_until_its_containers_are_known() -> None:
     network = ReserveNetwork(1, "pp")
-    network.cores[1].allocator.wait_for_peer(network.now + 75)
+    network.cores[1].allocator.wait.wait_for_peer(network.now + 75)
     shop = network.create("shop")
     network.run_for(60)
     assert network.count_free(shop) == [254, 0]

@@ -14,7 +14,14 @@ from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.net.addresses import Cidr, Range, format_address
 from weave_cli.router.ipam.address_pool import AddressPool, owner_name
 from weave_cli.router.ipam.interfaces import Messenger
-from weave_cli.router.ipam.operations import Outcome, PendingClaim, Refused, Succeeded, is_anonymous_owner
+from weave_cli.router.ipam.operations import (
+    Cause,
+    Outcome,
+    PendingClaim,
+    Refused,
+    Succeeded,
+    is_anonymous_owner,
+)
 from weave_cli.router.ipam.ring import single_address
 from weave_cli.router_api.error_reasons import Reason
 
@@ -62,8 +69,11 @@ class ClaimQueue:
             self.spare.remove(wanted.start)
             self._pool.release_address(owner, wanted.start)
 
-    def retry(self, now: float) -> None:
+    def retry(self, now: float, cause: Cause) -> None:
         claims = self.pending
+        if cause is Cause.TIMEOUT:
+            for claim in claims:
+                claim.asked = None
         self.pending = []  # an attempt can end the election, which calls `retry` again
         self.pending[:0] = [claim for claim in claims if not self._try(claim, now)]
 

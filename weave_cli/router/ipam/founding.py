@@ -143,7 +143,11 @@ class Founding(Gossiper):
     def start_election(self, now: float) -> None:
         """Start to divide the range, as the first request for an address would."""
         allocator = self._allocator
-        if allocator.ring.is_empty and not allocator.has_lost_data and allocator.blocked_reason() is None:
+        if (
+            allocator.ring.is_empty
+            and not allocator.wait.has_lost_data
+            and allocator.blocked_reason() is None
+        ):
             allocator.begin_election(now)
 
     def leave(self) -> None:
@@ -197,9 +201,9 @@ class Founding(Gossiper):
             self.channel.gossip(self._known)
         if not self._has_proposed and self._is_proposer():
             self._has_proposed = True
-            self._allocator.propose(now)
+            self._allocator.exchange.propose(now)
         elif is_founder and self._reached != before and self._allocator.is_electing:
-            self._allocator.propose(now)  # a request arrived while there was no route to a new peer
+            self._allocator.exchange.propose(now)  # a request arrived while there was no route to a new peer
 
     def _follow_topology(self, now: float) -> None:
         """Do no more than the change requires: most are connections between other hosts."""
@@ -258,7 +262,7 @@ class Founding(Gossiper):
         return (
             len(hosts) > 1
             and self._setup.peer_count <= 1
-            and not self._allocator.has_lost_data
+            and not self._allocator.wait.has_lost_data
             and self._allocator.blocked_reason() is None
             and all(name in self._reached and self._flags_of(name) is not None for name in hosts)
             and {*self._list_targets()} <= {*node.direct.texts()}  # otherwise some are unresolved

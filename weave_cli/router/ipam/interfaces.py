@@ -7,6 +7,7 @@ from typing import Protocol
 
 from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import Cidr, Range
+from weave_cli.router.ipam.address_pool import AddressPool
 from weave_cli.router.ipam.reserve_policy import Demand
 from weave_cli.router.ipam.ring import Ring
 from weave_cli.router.ipam.ring_peers import RingPeers
@@ -23,7 +24,18 @@ class Messenger(Protocol):
     @property
     def is_waiting_for_peer(self) -> bool: ...
     def may_allocate(self) -> bool: ...
+    def blocked_reason(self) -> str | None: ...
     def begin_election(self, now: float) -> None: ...
+
+
+class Coordinator(Messenger, Protocol):
+    """The view that ring_exchange.py and departures.py have of the allocator."""
+
+    pool: AddressPool
+    merging: MergeGuard
+    reserves: ReserveKeeper
+
+    def follow_up(self, now: float) -> None: ...
 
 
 class LeaseGuard(Protocol):

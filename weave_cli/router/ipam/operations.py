@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import KW_ONLY, dataclass
+from enum import Enum, auto
 
 from weave_cli.base.errors import UsageError
 from weave_cli.base.peer_names import PeerName
@@ -52,6 +53,17 @@ class Cancelled:
 Outcome = Succeeded | Refused | Cancelled
 
 
+class Cause(Enum):
+    """Why the pending operations are retried."""
+
+    CHANGE = auto()
+    """An address was released, a ring has arrived, or a pause has ended."""
+    GAIN = auto()
+    """This host has gained space, so allocations may ask each peer again."""
+    TIMEOUT = auto()
+    """Every few seconds: all space requests that were denied or not answered are repeated."""
+
+
 @dataclass(slots=True, eq=False)
 class PendingAllocation:
     """A request for any address in a subnet. It may wait for a ring, or for space from other peers."""
@@ -66,7 +78,7 @@ class PendingAllocation:
     """A subnet outside the range maps to a block in it. The container gets the block's address plus this."""
     find_unsafe: FindUnsafe | None = None
     unusable_grants: int = 0
-    """How often since the last tick this host has gained space, and had only unusable free addresses."""
+    """How often since the last timeout this host has gained space, and had only unusable free addresses."""
 
 
 @dataclass(slots=True, eq=False)

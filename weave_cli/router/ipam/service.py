@@ -212,7 +212,7 @@ class AllocatorService:
 
     def take_over(self, peer: str) -> int:
         """Take over the ranges of a dead peer; returns the number of addresses gained."""
-        gained = self._allocator.take_over(peer, self._clock(), find_refusal=self._find_refusal)
+        gained = self._allocator.departures.take_over(peer, self._clock(), find_refusal=self._find_refusal)
         self._pump()
         return gained
 
@@ -226,7 +226,7 @@ class AllocatorService:
 
     async def leave(self) -> None:
         """Hand over our ranges. Without a majority, those of an ephemeral host are taken over later."""
-        self._allocator.leave(self._clock())
+        self._allocator.departures.leave(self._clock())
         with suppress(StoreError):
             self._pump()
         await self._wait_for_voters()

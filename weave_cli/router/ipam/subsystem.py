@@ -121,7 +121,7 @@ class IpamSubsystem(Subsystem):
         )
         self.channels = {
             merge_messages.CHANNEL: self.merging,  # its status must precede the ring
-            messages.CHANNEL: self.allocator,
+            messages.CHANNEL: self.allocator.exchange,
             lease_messages.CHANNEL: self.leases,
             founding.CHANNEL: self.founding,
         }

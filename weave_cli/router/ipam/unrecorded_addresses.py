@@ -63,22 +63,22 @@ class UnrecordedAddresses:
         unrecorded = [entry for entry in in_use if self._allocator.owner_of(entry.cidr.address) is None]
         if is_restored and self._allocator.peers.other_owners():
             log.warning("the ring is from a backup: allocating no addresses until another owner connects")
-            self._allocator.wait_for_owner()
+            self._allocator.wait.wait_for_owner()
         elif (unrecorded or is_new_database or is_restored) and await asyncio.to_thread(_had_peers):
             log.warning(
                 "this host had peers, and its address records may be incomplete: allocating no"
                 " addresses until another host connects, for at most %.0f s",
                 _PEER_WAIT_S,
             )
-            self._allocator.wait_for_peer(math.inf)
+            self._allocator.wait.wait_for_peer(math.inf)
         for entry in unrecorded:
             self._hold(entry)
         self._settle()
 
     def start_wait_timeout(self) -> None:
         """Start the time limit of the wait for peers. Call this just before they can connect."""
-        if self._allocator.has_lost_data:
-            self._allocator.wait_for_peer(self._clock() + _PEER_WAIT_S)
+        if self._allocator.wait.has_lost_data:
+            self._allocator.wait.wait_for_peer(self._clock() + _PEER_WAIT_S)
 
     def stop(self) -> None:
         self._timer.cancel()

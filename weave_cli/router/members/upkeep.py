@@ -158,7 +158,9 @@ class Upkeep:
         if not self.list_awaited() and min(candidates, default=None) == self._context.name:
             for name in map(format_peer_name, sorted(revoked)):
                 with suppress(WeaveError):  # it is still in the topology, or its lease has too few voters
-                    if gained := allocator.take_over(name, self._context.clock(), find_refusal=lambda _: ""):
+                    if gained := allocator.departures.take_over(
+                        name, self._context.clock(), find_refusal=lambda _: ""
+                    ):
                         log.info("reclaimed %d addresses of the revoked host %s", gained, name)
         return True
 

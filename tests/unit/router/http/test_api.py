@@ -65,7 +65,7 @@ def create_ring(router: ApiRouter) -> None:
         state = donor.allocator.sender.encode_state(router.clock())
     finally:
         donor.store.close()
-    router.allocator.on_broadcast(THEM, state, router.clock())
+    router.allocator.exchange.on_broadcast(THEM, state, router.clock())
     router.pump()
 
 

@@ -28,10 +28,14 @@ class FakeMessenger:
     asked: list[tuple[PeerName, Range]] = field(default_factory=list)
     elections: int = 0
     is_waiting_for_peer: bool = False
+    blocked: str | None = None
     lease: Any = field(default_factory=NoLease)
 
     def __post_init__(self) -> None:
         self.peers = self.sender = self
+
+    def blocked_reason(self) -> str | None:
+        return self.blocked
 
     def may_allocate(self) -> bool:
         return True
@@ -74,7 +78,7 @@ class Host:
     def allocate(self, subnet: Cidr = SUBNET) -> int:
         self.count += 1
         pending = PendingAllocation(self.count, f"c{self.count}", subnet, is_container=False)
-        self.operations.allocate(pending, 0.0)
+        self.operations.allocations.add(pending, 0.0)
         return self.count
 
     def claim(self, text: str, *, early: bool = False) -> int:

@@ -165,7 +165,7 @@ def test_owner_that_is_in_the_mesh_is_not_taken_over() -> None:
     assert host1.take_over("host2") == 0
     mesh.cut([host1], [host2])
     with pytest.raises(RouterError, match="may be in use: a router runs at its address"):
-        host2.allocator.take_over("host1", mesh.now, find_refusal=lambda peer: "another password")
+        host2.allocator.departures.take_over("host1", mesh.now, find_refusal=lambda peer: "another password")
     assert host2.take_over("host1") == 64
 
 
@@ -173,7 +173,7 @@ def test_owner_that_is_in_the_mesh_is_not_taken_over() -> None:
 def test_bad_message_is_refused(data: bytes) -> None:
     mesh, peer = one_peer()
     with pytest.raises(RemoteProtocolError):
-        peer.allocator.on_unicast(PeerName(9), data, mesh.now)
+        peer.allocator.exchange.on_unicast(PeerName(9), data, mesh.now)
 
 
 def test_claim_of_our_own_address_succeeds_after_losing_the_journal() -> None:
@@ -234,7 +234,7 @@ def test_unreachable_owners_are_named_only_if_they_keep_a_request_waiting() -> N
     mesh.cut([host1], [host2])
     for subnet in (mesh.range, parse_cidr("10.32.0.5/32")):
         assert host2.allocator.list_unreachable_owners(subnet) == ["host1"]
-    host2.allocator.wait_for_peer(mesh.now + 60)
+    host2.allocator.wait.wait_for_peer(mesh.now + 60)
     assert host2.allocator.list_unreachable_owners(mesh.range) == []
 
 
@@ -250,6 +250,6 @@ def test_another_host_can_claim_the_address_of_a_stopped_container() -> None:
 def test_a_host_that_leaves_without_an_heir_announces_no_ring() -> None:
     mesh, peer = one_peer()
     peer.wait_for_ring()
-    peer.allocator.channel = Mock()
-    peer.allocator.leave(mesh.now)
-    assert peer.allocator.channel.mock_calls == []
+    peer.allocator.exchange.channel = Mock()
+    peer.allocator.departures.leave(mesh.now)
+    assert peer.allocator.exchange.channel.mock_calls == []

@@ -45,7 +45,7 @@ def receive_ring(peer: FakePeer, entries: list[Entry], *, source: PeerName = THR
 
 def receive_bytes(peer: FakePeer, data: bytes, *, source: PeerName = TWO) -> None:
     def receive(allocator: Allocator) -> None:
-        allocator.on_broadcast(source, data, peer.mesh.now)
+        allocator.exchange.on_broadcast(source, data, peer.mesh.now)
 
     peer.do(receive)
 
@@ -92,7 +92,9 @@ def test_request_by_periodic_gossip_starts_no_election() -> None:
     mesh = FakeAllocatorMesh(1)
     elector, observer = mesh.add(1, IpamInit(peer_count=1)), mesh.add(2, IpamInit(is_observer=True))
     elector.do(
-        lambda allocator: allocator.on_gossip(observer.allocator.sender.encode_state(mesh.now), mesh.now)
+        lambda allocator: allocator.exchange.on_gossip(
+            observer.allocator.sender.encode_state(mesh.now), mesh.now
+        )
     )
     assert state_of(elector).ring is None
 
@@ -211,7 +213,7 @@ def test_donor_sends_its_ring_even_after_a_denial() -> None:
     host2.claim("x", "10.32.0.5/26")
     ((to, request),) = in_flight(mesh)
     assert to == ONE
-    host1.do(lambda donor: donor.on_unicast(TWO, request, mesh.now))
+    host1.do(lambda donor: donor.exchange.on_unicast(TWO, request, mesh.now))
     assert [(to, data[0]) for to, data in in_flight(mesh)] == [(TWO, 2), (TWO, 1)]
 
 
@@ -220,7 +222,7 @@ def test_space_request_before_a_ring_exists_is_ignored() -> None:
     ringless = mesh.add(3, IpamInit(peer_count=5))
     ringless.claim("x", "10.32.0.5/26")
     in_flight(mesh)
-    ringless.do(lambda allocator: allocator.on_unicast(TWO, b"\0" + encode_range_of(1), mesh.now))
+    ringless.do(lambda allocator: allocator.exchange.on_unicast(TWO, b"\0" + encode_range_of(1), mesh.now))
     assert in_flight(mesh) == []
     assert host2.allocator.owned() == {}
 
@@ -256,7 +258,7 @@ def test_peer_that_left_gives_nothing_away_and_takes_nothing() -> None:
     mesh.deliver()
     assert {entry.peer for entry in ring_of(host2).entries} == {TWO}
     assert host1.take_over("host2") == 0
-    host1.do(lambda allocator: allocator.on_unicast(TWO, b"\0" + encode_range_of(1), mesh.now))
+    host1.do(lambda allocator: allocator.exchange.on_unicast(TWO, b"\0" + encode_range_of(1), mesh.now))
     assert {entry.peer for entry in ring_of(host1).entries} == {TWO}
     check_free_counts(host2)
 
@@ -264,7 +266,9 @@ def test_peer_that_left_gives_nothing_away_and_takes_nothing() -> None:
 def test_a_grant_that_crosses_the_handover_is_handed_over_too() -> None:
     mesh, host1, host2 = seeded(ONE, TWO)
     host1.leave()
-    host2.do(lambda allocator: allocator.on_unicast(ONE, b"\0" + encode_range(WHOLE.network), mesh.now))
+    host2.do(
+        lambda allocator: allocator.exchange.on_unicast(ONE, b"\0" + encode_range(WHOLE.network), mesh.now)
+    )
     assert ring_of(host2).owned_by(ONE) != ring_of(seeded(ONE, TWO)[2]).owned_by(ONE)
     mesh.deliver()
     assert {entry.peer for entry in ring_of(host2).entries} == {TWO}
@@ -290,7 +294,9 @@ def test_range_of_a_dead_peer_is_taken_over_with_versions_that_win() -> None:
 def test_own_space_request_that_comes_back_changes_nothing() -> None:
     mesh, one, _ = seeded(ONE, TWO)
     before = state_of(one)
-    one.allocator.on_unicast(ONE, bytes([UnicastKind.SPACE_REQUEST]) + encode_range(WHOLE.network), mesh.now)
+    one.allocator.exchange.on_unicast(
+        ONE, bytes([UnicastKind.SPACE_REQUEST]) + encode_range(WHOLE.network), mesh.now
+    )
     assert state_of(one) == before
 
 

@@ -110,7 +110,7 @@ def test_repeated_requests_from_an_observer_start_one_election() -> None:
     mesh.wait(1)
     sent = broadcasts_of(mesh, elector)
     for _ in range(4):
-        observer.do(lambda allocator: observer.broadcast(allocator.complete_state(mesh.now)))
+        observer.do(lambda allocator: observer.broadcast(allocator.exchange.complete_state(mesh.now)))
         mesh.wait(0.5)
     assert sent == []
     assert elector.allocator.view().is_electing
@@ -136,10 +136,10 @@ def test_state_without_a_ring_gets_the_ring_only_if_the_sender_is_known() -> Non
     mesh.cut([host1], [newcomer])
     mesh.deliver()
     mesh.cut()
-    host1.do(lambda allocator: allocator.on_gossip(empty, mesh.now))
+    host1.do(lambda allocator: allocator.exchange.on_gossip(empty, mesh.now))
     mesh.deliver()
     assert newcomer.allocator.view().entries == ()
-    host1.do(lambda allocator: allocator.on_unicast(newcomer.name, b"\x01" + empty, mesh.now))
+    host1.do(lambda allocator: allocator.exchange.on_unicast(newcomer.name, b"\x01" + empty, mesh.now))
     mesh.deliver()
     assert newcomer.allocator.view().entries == host1.allocator.view().entries
 

@@ -35,7 +35,7 @@ class Host:
             direct=Mock(texts=lambda: targets, unconnected=list),
         )
         self.allocator = Mock(
-            ring=Ring(_WHOLE), has_lost_data=False, is_electing=False, blocked_reason=lambda: None
+            ring=Ring(_WHOLE), wait=Mock(has_lost_data=False), is_electing=False, blocked_reason=lambda: None
         )
         self.store = Mock(find_text=lambda _: stored)
         self.founding = Founding(
@@ -79,10 +79,10 @@ def test_the_first_voter_proposes_once_when_all_hosts_are_ready(options, theirs,
     host = Host(**options)
     host.meet(SECOND, theirs)
     host.wait()
-    assert host.allocator.propose.call_count == proposes
+    assert host.allocator.exchange.propose.call_count == proposes
 
 
-@pytest.mark.parametrize("fields", [{"has_lost_data": True}, {"blocked_reason": lambda: "a copy"}])
+@pytest.mark.parametrize("fields", [{"wait.has_lost_data": True}, {"blocked_reason": lambda: "a copy"}])
 def test_a_host_that_may_have_had_a_ring_is_not_ready(fields):
     host = Host()
     host.allocator.configure_mock(**fields)
@@ -98,7 +98,7 @@ def test_a_founder_repeats_a_running_election_for_a_new_peer(targets, is_electin
     host.allocator.is_electing = is_electing
     host.meet(SECOND, 0)
     host.wait()
-    assert host.allocator.propose.call_count == proposals
+    assert host.allocator.exchange.propose.call_count == proposals
 
 
 def test_an_absent_voter_counts_until_it_is_forgotten():

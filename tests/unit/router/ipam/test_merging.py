@@ -287,7 +287,7 @@ def test_the_wait_of_an_orphan_starts_again_after_it_has_reached_an_owner():
 def test_a_host_that_has_promised_plans_no_grant_or_handover():
     host = promise()
     assert host.allocator.plan_grants([(BYSTANDER, host.rival.whole)], 1000, 0) is None
-    assert host.allocator.plan_handover(1000) is None
+    assert host.allocator.departures.plan_handover(1000) is None
 
 
 def test_space_requests_are_repeated_early_only_after_an_adoption():

@@ -161,10 +161,10 @@ def test_corrupt_messages_neither_crash_nor_block_the_allocator(changes: list[tu
             before = peer.allocator.owned()
             try:
                 if is_broadcast:
-                    peer.allocator.on_broadcast(PeerName(9), bytes(broken), mesh.now)
-                    peer.allocator.on_gossip(bytes(broken), mesh.now)
+                    peer.allocator.exchange.on_broadcast(PeerName(9), bytes(broken), mesh.now)
+                    peer.allocator.exchange.on_gossip(bytes(broken), mesh.now)
                 else:
-                    peer.allocator.on_unicast(PeerName(9), bytes(broken), mesh.now)
+                    peer.allocator.exchange.on_unicast(PeerName(9), bytes(broken), mesh.now)
             except RemoteProtocolError as error:
                 assert str(error)
             assert before.items() <= peer.allocator.owned().items()

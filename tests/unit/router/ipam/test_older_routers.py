@@ -34,7 +34,7 @@ def receive_ring(peer: FakePeer, ring: Ring, source: PeerName) -> None:
     data = encode_state(State(now=int(peer.mesh.now), sender=source, ring=ring))
 
     def receive(allocator: Allocator) -> None:
-        allocator.on_broadcast(source, data, peer.mesh.now)
+        allocator.exchange.on_broadcast(source, data, peer.mesh.now)
 
     peer.do(receive)
 

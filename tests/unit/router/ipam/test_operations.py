@@ -4,10 +4,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from tests.unit.router.ipam.builders import BIG, SMALL, US, WHOLE, Host, others_own_all
+from tests.unit.router.ipam.builders import BIG, SMALL, SUBNET, US, WHOLE, Host, others_own_all
 from weave_cli.net.addresses import Range, parse_address, parse_cidr
 from weave_cli.router.ipam.claim_queue import MAX_CLAIM_ATTEMPTS
-from weave_cli.router.ipam.operations import PendingClaim, Refused, Succeeded
+from weave_cli.router.ipam.operations import Cause, PendingAllocation, PendingClaim, Refused, Succeeded
 from weave_cli.router.ipam.ring import Entry, Ring
 from weave_cli.router_api.error_reasons import Reason
 
@@ -21,7 +21,7 @@ def test_one_space_request_serves_all_pending_allocations_in_a_subnet() -> None:
     assert host.messenger.asked[0][1] == WHOLE
 
 
-def test_denied_request_goes_to_the_next_peer_and_then_waits_for_the_tick() -> None:
+def test_denied_request_goes_to_the_next_peer_and_then_waits_for_the_timeout() -> None:
     host = Host(others_own_all())
     host.allocate()
     (first, _) = host.messenger.asked[0]
@@ -29,7 +29,7 @@ def test_denied_request_goes_to_the_next_peer_and_then_waits_for_the_tick() -> N
     assert {peer for peer, _ in host.messenger.asked} == {BIG, SMALL}
     host.operations.on_denied(WHOLE, host.messenger.asked[1][0])
     assert len(host.messenger.asked) == 2
-    host.operations.tick(5.0)
+    host.operations.retry(5.0, Cause.TIMEOUT)
     assert len(host.messenger.asked) == 3
 
 
@@ -52,7 +52,7 @@ def test_peers_with_more_space_are_asked_more_often() -> None:
     host = Host(others_own_all(big=192, small=10))
     for _ in range(200):
         waiting = host.allocate()
-        host.operations.tick(0.0)
+        host.operations.retry(0.0, Cause.TIMEOUT)
         host.operations.cancel(waiting)
     asked = [peer for peer, _ in host.messenger.asked]
     assert asked.count(BIG) > 3 * asked.count(SMALL) > 0
@@ -67,9 +67,9 @@ def test_denial_for_a_subnet_does_not_fail_a_claim_inside_it() -> None:
     address = parse_address("10.0.0.200")
     host.operations.on_denied(Range(address, address + 1), SMALL)
     assert host.events() == []
-    host.operations.on_ring_update(BIG, 0.0)
+    host.operations.claims.on_ring_update(BIG)
     assert host.events() == []
-    host.operations.on_ring_update(SMALL, 0.0)
+    host.operations.claims.on_ring_update(SMALL)
     assert host.events() == [
         Refused(
             claim,
@@ -79,7 +79,7 @@ def test_denial_for_a_subnet_does_not_fail_a_claim_inside_it() -> None:
     ]
 
 
-def test_claim_makes_one_attempt_per_tick() -> None:
+def test_claim_makes_one_attempt_per_timeout() -> None:
     host = Host(others_own_all())
     host.messenger.unreachable = {BIG}
     claim = host.claim("10.0.0.9/24")
@@ -88,7 +88,7 @@ def test_claim_makes_one_attempt_per_tick() -> None:
         host.operations.retry(0.0)
         assert host.events() == []
         assert host.operations.claims.pending[0].unreachable_attempts == attempt
-        host.operations.tick(0.0)
+        host.operations.retry(0.0, Cause.TIMEOUT)
     assert host.events() == [
         Refused(
             claim,
@@ -103,7 +103,7 @@ def test_claim_does_not_fail_while_the_owner_is_reachable() -> None:
     host = Host(others_own_all())
     host.claim("10.0.0.9/24")
     for _ in range(2 * MAX_CLAIM_ATTEMPTS):
-        host.operations.tick(0.0)
+        host.operations.retry(0.0, Cause.TIMEOUT)
     assert host.events() == []
     assert len(host.messenger.asked) == 1 + 2 * MAX_CLAIM_ATTEMPTS
 
@@ -113,7 +113,7 @@ def test_non_blocking_claim_that_fails_later_is_only_logged() -> None:
     non_blocking = host.claim("10.0.0.10/24", early=True)
     host.pool.divide([US])
     host.pool.use("first", parse_cidr("10.0.0.10/24"), is_container=False)
-    host.operations.on_gained(0.0)
+    host.operations.retry(0.0, Cause.GAIN)
     assert host.events() == [Succeeded(non_blocking, parse_cidr("10.0.0.10/24"))]
     assert not host.operations.is_waiting
 
@@ -136,7 +136,7 @@ def test_waits_end_in_the_order_ring_claims_allocations() -> None:
     claim = host.claim("10.0.0.1/24")
     host.operations.wait_for_ring(77, 0.0)
     host.pool.divide([US])
-    host.operations.on_gained(0.0)
+    host.operations.retry(0.0, Cause.GAIN)
     assert host.events() == [
         Succeeded(77, None),
         Succeeded(claim, parse_cidr("10.0.0.1/24")),
@@ -221,7 +221,7 @@ def test_only_the_asked_owner_can_deny_an_address_in_use_and_its_loss_is_reporte
     (_, wanted) = host.messenger.asked[0]
     for peer, count in ((SMALL, 0), (BIG, 1)):
         host.operations.on_denied(wanted, peer)
-        host.operations.on_ring_update(peer, 0.0)
+        host.operations.claims.on_ring_update(peer)
         assert host.messenger.lease.listener.on_address_lost.call_count == count
 
 
@@ -231,7 +231,7 @@ def test_during_a_pause_only_an_address_in_use_is_recorded(is_in_use: bool) -> N
     host.messenger.is_waiting_for_peer = True
     host.claim("10.0.0.5/24", early=is_in_use)
     host.allocate()
-    host.operations.tick(5.0)
+    host.operations.retry(5.0, Cause.TIMEOUT)
     assert host.events() == [Succeeded(1, parse_cidr("10.0.0.5/24"))] * is_in_use
 
 
@@ -247,3 +247,41 @@ def test_a_cancellation_leaves_the_other_operations_waiting() -> None:
     for _ in range(2):
         host.operations.retry(0.0)
     assert [event.request for event in host.events()] == remaining
+
+
+def with_only_a_last_resort() -> Host:
+    """A host whose free addresses are kept for a smaller network, and whose peer does not respond."""
+    entries = [Entry(token=WHOLE.start, peer=BIG, free=200), Entry(token=WHOLE.start + 200, peer=US, free=56)]
+    host = Host(Ring(WHOLE, entries))
+    host.pool.network_parts = (parse_cidr("10.0.0.192/26").network,)
+    return host
+
+
+def test_an_owner_whose_request_is_repeated_gets_one_address_after_a_timeout() -> None:
+    host = with_only_a_last_resort()
+    for request in (1, 2):
+        host.operations.allocations.add(PendingAllocation(request, "web", SUBNET, is_container=True), 0.0)
+    assert host.events() == []
+    host.operations.retry(5.0, Cause.TIMEOUT)
+    first, second = host.events()
+    assert first.cidr == second.cidr and host.pool.allocations.cidrs_of("web") == [first.cidr]
+
+
+def test_a_retry_without_a_change_sends_nothing_and_keeps_the_last_resort() -> None:
+    host = with_only_a_last_resort()
+    host.allocate()
+    host.claim("10.0.0.5/24")
+    asked = list(host.messenger.asked)
+    for _ in range(3):
+        host.operations.retry(1.0)
+    assert (host.events(), host.messenger.asked) == ([], asked)
+
+
+@pytest.mark.parametrize("cause", Cause)
+def test_no_retry_allocates_on_a_blocked_host(cause: Cause) -> None:
+    host = Host(None)
+    request = host.allocate()
+    host.pool.divide([US])
+    host.messenger.blocked = "this host is a copy"
+    host.operations.retry(0.0, cause)
+    assert host.events() == [Refused(request, "this host is a copy")]

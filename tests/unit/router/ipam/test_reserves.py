@@ -65,7 +65,7 @@ def test_nothing_is_requested_before_the_review_is_due_or_while_the_host_is_paus
     host, reserves, first, _ = start_without_responses()
     reserves.on_ring_update(first.name)
     reserves.on_wake(2)
-    host.allocator.wait_for_peer(100)
+    host.allocator.wait.wait_for_peer(100)
     reserves.on_wake(3)
     assert list_asked(host) == [first.name]
 

@@ -13,7 +13,7 @@ from tests.unit.router.ipam.builders import BIG, US, WHOLE, Host
 from weave_cli.base.errors import RouterError
 from weave_cli.net.addresses import Cidr, Range, parse_address, parse_cidr
 from weave_cli.net.network_definition import Definition
-from weave_cli.router.ipam.operations import Succeeded
+from weave_cli.router.ipam.operations import Cause, Succeeded
 from weave_cli.router.ipam.ring import Entry, Ring
 from weave_cli.router.networks.placement import SubnetOffsets, list_blocks
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
@@ -102,7 +102,7 @@ def test_reserved_addresses_are_used_if_no_peer_donates_others(is_reachable: boo
     host.allocate()
     if is_reachable:
         assert host.events() == [] and host.messenger.asked == [(BIG, WHOLE)]
-        host.operations.tick(0.0)
+        host.operations.retry(0.0, Cause.TIMEOUT)
     assert host.events() == [Succeeded(1, Cidr(part.start, 24))]
 
 

@@ -304,7 +304,7 @@ class Leases(Gossiper):
         requests = list(self._space_requests)
         self._space_requests = {}
         if self._is_leaving:
-            return replace(lease, change=self._allocator.plan_handover(VERSION_JUMP))
+            return replace(lease, change=self._allocator.departures.plan_handover(VERSION_JUMP))
         return replace(lease, change=self._allocator.plan_grants(requests, VERSION_JUMP, now))
 
     def on_vote_offered(self, voter: PeerName, now: float) -> None:

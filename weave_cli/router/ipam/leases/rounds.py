@@ -113,7 +113,7 @@ class LeaseRounds:
         if response.kind is not (Kind.ACCEPTED if current.is_prepared else Kind.PROMISE):
             return
         if response.ring is not None:
-            self._allocator.merge(response.ring, now)
+            self._allocator.exchange.merge(response.ring, now)
         if not current.is_prepared and response.accepted > current.accepted:
             current.accepted = response.accepted
             current.lease = response.lease
@@ -129,7 +129,7 @@ class LeaseRounds:
         host = request.host
         table = self._table
         if request.ring is not None:
-            self._allocator.merge(request.ring, now)
+            self._allocator.exchange.merge(request.ring, now)
         record = table.open(host, request.lease)
         record.busy_at = self._uptime()
         if source == host:
@@ -207,7 +207,7 @@ class LeaseRounds:
         if current.is_prepared:
             if current.lease.change is not None and self._table.is_pending(current.lease):
                 try:
-                    self._allocator.merge(current.lease.change, now)
+                    self._allocator.exchange.merge(current.lease.change, now)
                     self._allocator.sender.broadcast_state()
                 except RemoteProtocolError as error:
                     log.warning(

@@ -137,7 +137,7 @@ class MergeVote:
                 self.commit(OtherMesh(ring, message.level), (), now)
             return
         if ring is not None:  # it has all of the sender's grants, so no owner is overlooked
-            self._allocator.merge(ring, now)
+            self._allocator.exchange.merge(ring, now)
         if message.seeds != self.seeds:
             return
         self.raise_level(message.level)
