@@ -28,11 +28,6 @@ def test_a_dependency_whose_private_names_are_imported_has_an_upper_limit() -> N
     assert used and used <= _read_limits().keys()
 
 
-def test_aiohttp_is_limited_to_the_major_version_that_is_tested() -> None:
-    major = int(metadata.version("aiohttp").partition(".")[0])
-    assert re.search(f'"aiohttp>=[^"]+,<{major + 1}"', (_ROOT / "pyproject.toml").read_text())
-
-
 def test_each_upper_limit_names_a_file_that_uses_the_dependency() -> None:
     for name, file in _read_limits().items():
         path = _ROOT / "weave_cli" / file

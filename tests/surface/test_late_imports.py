@@ -32,10 +32,10 @@ _PROGRAMS = {
     "router.program": set(_HEAVY) - {"aiohttp"},
     # The plugin listens before it imports the rest.
     "plugin.program": set(_HEAVY),
-    "plugin.wiring": {*_HEAVY, "nacl"} - {"aiohttp", *_CLIENTS},
+    "plugin.wiring": {*_HEAVY, "nacl"} - _CLIENTS,
     "proxy.program proxy.rewriting.rewriter": {
         *_HEAVY, "nacl", "sqlite3", "weave_cli.attach.route_overlap", "weave_cli.host.network"
-    } - {"aiohttp", *_CLIENTS},
+    } - _CLIENTS,
     "router.datapath.forwarder.program": {
         *_HEAVY, "_hashlib", "argparse", "asyncio", "email", "json", "nacl", "sqlite3", "ssl"
     },
@@ -83,4 +83,4 @@ def test_dns_args_on_a_local_host_loads_no_docker_sdk(listener: str, server: str
         "weave_cli.host.netlink.links",
         "weave_cli.router_api.shared_networks",
     }
-    assert unused.intersection(done.stderr.split()) == {"click", "requests", "urllib3"}
+    assert unused.intersection(done.stderr.split()) == {"click"}

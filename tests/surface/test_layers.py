@@ -60,10 +60,7 @@ BANS = (
 LIBRARIES: Mapping[str, tuple[str, ...]] = {
     "docker": ("weave_cli.engine", "weave_cli.deploy", "weave_cli.deploy.image.builder"),
     "requests": (
-        "weave_cli.base.http_session",
-        "weave_cli.router_api.sync",
         "weave_cli.deploy.helper.helper_container",
-        "weave_cli.deploy.plugin_sockets",
         "weave_cli.engine",
         "weave_cli.deploy.image.builder",
     ),
@@ -74,7 +71,8 @@ LIBRARIES: Mapping[str, tuple[str, ...]] = {
         "weave_cli.cli.commands.docker_command",
         "weave_cli.engine.connection.ssh_transport",
     ),
-    "aiohttp": ("weave_cli.router.http", "weave_cli.plugin.server", "weave_cli.router_api.aio"),
+    "aiohttp": ("weave_cli.router.http",),
+    "h11": ("weave_cli.daemon.http_streams", "weave_cli.plugin.server", "weave_cli.router_api.aio"),
     "dns": ("weave_cli.net.mdns", "weave_cli.router_api.dns_client"),
     "prometheus_client": ("weave_cli.router.http.metrics",),
     "nacl": (

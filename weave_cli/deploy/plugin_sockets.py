@@ -9,12 +9,9 @@ from __future__ import annotations
 import json
 import socket
 from contextlib import suppress
-from functools import partial
 from http import HTTPStatus
 from pathlib import Path
 from typing import Final, Literal
-
-import requests
 
 from weave_cli.base.constants import (
     HOST_PROC_MOUNT,
@@ -25,7 +22,7 @@ from weave_cli.base.constants import (
     SWARM_SOCKET,
 )
 from weave_cli.base.host_files import resolve_plugin_socket
-from weave_cli.base.http_session import open_session
+from weave_cli.base.http_exchange import EXCHANGE_ERRORS, exchange
 from weave_cli.base.unix_connection import connect_unix
 from weave_cli.router_api.report.leaks import Leaks
 
@@ -62,11 +59,10 @@ def _responds(path: Path) -> bool:
 def _call(path: Path, call: str) -> bytes | None:
     """Call the plugin and return the body of its response; None if the call fails."""
     try:
-        with open_session(partial(_connect, path)) as session:
-            response = session.post(f"http://localhost/{call}", timeout=_TIMEOUT_S, allow_redirects=False)
-    except requests.RequestException:
+        response, body = exchange(_connect(path), "POST", f"/{call}", {})
+    except EXCHANGE_ERRORS:
         return None
-    return response.content if response.status_code == HTTPStatus.OK else None
+    return body if response.status == HTTPStatus.OK else None
 
 
 def _connect(path: Path) -> socket.socket:

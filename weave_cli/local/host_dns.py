@@ -56,7 +56,7 @@ def update_resolved(root: Path, before: Set[LinkDns], wanted: Set[LinkDns]) -> b
 
 async def keep_resolved_current(http_address: str, root: Path) -> None:
     """Follow the router's exposures forever. The host's files are below `root`."""
-    from weave_cli.router_api.aio import AsyncRouterClient  # commands use this module without aiohttp
+    from weave_cli.router_api.aio import AsyncRouterClient  # commands use this module without h11
 
     registered: Set[LinkDns] = set()
     last_error = ""

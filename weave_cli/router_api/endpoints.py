@@ -29,6 +29,8 @@ INSTANCE_HEADER: Final = "X-Weave-Instance"
 IF_READY_HEADER: Final = "X-Weave-If-Ready"
 #: The User-Agent of weave's commands.
 COMMAND_AGENT: Final = "weave"
+#: The User-Agent of the plugin and the proxy.
+DAEMON_AGENT: Final = "weave-daemon"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

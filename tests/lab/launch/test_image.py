@@ -6,7 +6,7 @@ from tests.lab.launch.containers import run
 from weave_cli.base.constants import image_name
 
 _IMAGE = image_name()
-_IMPORTS = "aiohttp, asyncio, ctypes, docker, nacl.bindings, pyroute2, requests, sqlite3, ssl, yarl"
+_IMPORTS = "aiohttp, asyncio, ctypes, docker, h11, nacl.bindings, pyroute2, requests, sqlite3, ssl, yarl"
 _READ_ID = f"docker image inspect --format '{{{{.Id}}}}' {_IMAGE}"
 
 

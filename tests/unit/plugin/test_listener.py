@@ -73,7 +73,7 @@ def test_listener_has_no_slow_imports() -> None:
     modules = subprocess.run(
         [sys.executable, "-c", program], capture_output=True, text=True, check=True, timeout=60
     ).stdout.split()
-    assert not {"aiohttp", "asyncio", "argparse", "logging", "sqlite3"}.intersection(modules)
+    assert not {"h11", "asyncio", "argparse", "logging", "sqlite3"}.intersection(modules)
 
 
 def test_socket_directory_in_a_container_is_unpredictable() -> None:

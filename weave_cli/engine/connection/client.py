@@ -16,7 +16,6 @@ from docker.errors import APIError, DockerException, NotFound
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import DockerError
-from weave_cli.base.http_session import unwrap_error
 from weave_cli.base.settings import MIN_ENGINE_VERSION, Settings, is_older
 from weave_cli.engine.connection.api_version import choose_version
 from weave_cli.engine.connection.errors import (
@@ -26,6 +25,7 @@ from weave_cli.engine.connection.errors import (
     root_cause,
     unreachable,
 )
+from weave_cli.engine.connection.http_session import unwrap_error
 from weave_cli.engine.connection.sdk import get_sdk, send_request
 from weave_cli.engine.connection.support import PODMAN, UnsupportedEngineError
 

@@ -10,8 +10,8 @@ from docker.errors import DockerException
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import DockerError
-from weave_cli.base.http_session import unwrap_error
 from weave_cli.base.settings import Settings
+from weave_cli.engine.connection.http_session import unwrap_error
 
 _SSH_HINT: Final = "Check that 'ssh HOST docker version' works without prompting."
 

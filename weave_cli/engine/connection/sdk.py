@@ -21,10 +21,10 @@ import requests
 from docker import APIClient, DockerClient
 from docker.errors import create_api_error_from_http_exception
 
-from weave_cli.base.http_session import SocketAdapter, confine_session
 from weave_cli.base.settings import Settings
 from weave_cli.engine.connection.api_version import VERSION_HEADER, add_version, learn_version
 from weave_cli.engine.connection.errors import UnexpectedResponseError, unreachable
+from weave_cli.engine.connection.http_session import SocketAdapter, confine_session
 from weave_cli.engine.connection.transport import connect, request_headers, request_path
 
 #: The SDK requires an API version. The adapter replaces this one with its own choice.

@@ -73,7 +73,7 @@ def test_extras_that_a_dependency_asks_for_are_included(tmp_path, monkeypatch, o
 
 def test_indirect_dependencies_are_included_but_development_tools_are_not() -> None:
     names = {item.name.lower() for item in find_distributions()}
-    assert {"aiohttp", "multidict", "docker", "urllib3", "pyroute2", "ruamel.yaml"} <= names
+    assert {"aiohttp", "multidict", "docker", "urllib3", "h11", "pyroute2", "ruamel.yaml"} <= names
     assert not {"pytest", "mypy", "weave-cli"} & names
 
 

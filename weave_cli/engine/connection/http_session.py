@@ -1,4 +1,4 @@
-"""Runs requests on sockets that the caller opens: to the router, the plugin and Docker."""
+"""Runs the Docker SDK's requests on sockets that the caller opens."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _MAX_IDLE_CONNECTIONS: Final = 10
 class SocketAdapter(HTTPAdapter):
     """Sends each request once, on a socket from `connect`, regardless of the host in its URL."""
 
-    def __init__(self, connect: Connect, *, reuses_connections: bool = False) -> None:
+    def __init__(self, connect: Connect, *, reuses_connections: bool) -> None:
         super().__init__()
         self._connect = connect
         self._reuses_connections = reuses_connections
@@ -39,13 +39,6 @@ class SocketAdapter(HTTPAdapter):
         self._pool = None
         if pool is not None:
             pool.close()
-
-
-def open_session(connect: Connect) -> requests.Session:
-    """Return a session that opens a socket with `connect` for each request."""
-    session = requests.Session()
-    confine_session(session, SocketAdapter(connect))
-    return session
 
 
 def confine_session(session: requests.Session, adapter: SocketAdapter) -> None:
