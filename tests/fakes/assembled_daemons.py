@@ -220,7 +220,7 @@ class DockerHost:
         resolved = SimpleNamespace(is_registered=self.resolved.__contains__, register=self.resolved.add)
         networks = "router.datapath.isolated_networks.IsolatedNetworkManager"
         for target, replacement in {
-            "attach.host_dns.open_resolved": lambda _: nullcontext(resolved),
+            "local.host_dns.open_resolved": lambda _: nullcontext(resolved),
             "host.system.firewall_lock.HOST_FILES": root,
             "host.system.host_names.publish_copies": partial(publish_copies, root, root / "state/host"),
             "plugin.listener._OWN_DIRECTORIES": str(root / "run/weave-plugin-alone"),
