@@ -60,11 +60,11 @@ from weave_cli.router.peers.configured_peers import resolve_targets
 from weave_cli.router.peers.peer_contacts import UnreachablePeer
 from weave_cli.router.placements.subsystem import PlacementSubsystem
 from weave_cli.router.reporting import make_report
-from weave_cli.router.store.database import Store
 from weave_cli.router.wire.intro import Features
 from weave_cli.router.wire.messages import Gossip, Tag, encode_gossip
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.responses import RejoinResult
+from weave_cli.store.database import Store
 
 US: Final = PeerName(0x7A0000000001)
 THEM: Final = PeerName(0x7A0000000002)

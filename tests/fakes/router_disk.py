@@ -11,7 +11,7 @@ from weave_cli.net.addresses import Cidr
 from weave_cli.router.ipam.address_pool import OwnedAddresses, SavedState
 from weave_cli.router.ipam.journal import RingOnDisk, SqliteJournal
 from weave_cli.router.ipam.ring import Ring
-from weave_cli.router.store.database import Store
+from weave_cli.store.database import Store
 
 
 class MemoryStore:

@@ -24,7 +24,7 @@ LAYERS = (
     ("net",),
     ("daemon",),
     ("host", "engine", "router_api"),
-    ("diagnosis",),
+    ("diagnosis", "store"),
     ("addresses", "deploy"),
     ("local",),
     ("attach",),
@@ -36,7 +36,6 @@ LAYERS = (
 ROUTER_LAYERS = (
     ("wire",),
     ("mesh", "options", "pump"),
-    ("store",),
     ("context",),
     ("datapath", "dns"),
     ("peers",),
@@ -52,6 +51,7 @@ ROUTER_LAYERS = (
 BANS = (
     ("router", "engine addresses deploy local attach registrar", "the router does not use Docker"),
     ("router plugin proxy", "lifecycle", "only commands start and stop daemons"),
+    ("plugin proxy", "store", "the router's database is not theirs"),
     ("deploy.image", "router_api", "the image is built before a router runs"),
     ("router.datapath.forwarder", "router.wire router.mesh", "a separate process that must start quickly"),
 )
@@ -85,11 +85,9 @@ LIBRARIES: Mapping[str, tuple[str, ...]] = {
     "rich": ("weave_cli.cli",),
     "click": ("weave_cli.cli",),
     "sqlite3": (
-        "weave_cli.router.store.database",
+        "weave_cli.store",
         "weave_cli.plugin",
         "weave_cli.daemon.sqlite_wal",
-        "weave_cli.deploy.state_files",
-        "weave_cli.router_api.discovery_settings",
     ),
 }
 
@@ -263,7 +261,7 @@ PURE = (
     "weave_cli.router.peers.inquiry_messages",
     "weave_cli.router.peers.other_addresses",
     "weave_cli.router.peers.unknown_routers",
-    "weave_cli.router.store.formats",
+    "weave_cli.store.formats",
     "weave_cli.router.wire",
     "weave_cli.router_api.container_calls",
     "weave_cli.router_api.container_records",

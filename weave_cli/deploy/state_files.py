@@ -10,9 +10,8 @@ The router also keeps a backup of its own files there, and restores lost ones it
 from __future__ import annotations
 
 import shutil
-import sqlite3
 from collections.abc import Collection, Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
@@ -109,19 +108,6 @@ def _is_from_another_mesh() -> bool:
 
 def has_state(directory: Path | None) -> bool:
     return directory is not None and directory.is_dir() and any(_list_state(directory))
-
-
-def read_targets(directory: Path | None) -> tuple[str, ...]:
-    """Return the targets in the database of a stopped router; none if it is missing or damaged."""
-    return read_column(directory, "SELECT peer FROM target ORDER BY position")
-
-
-def read_column(directory: Path | None, query: str) -> tuple[str, ...]:
-    """Query the router's database. The result is empty if that is missing, damaged or in use."""
-    if directory and (database := directory / DATABASE_FILE) in _list_state(directory):
-        with suppress(sqlite3.Error), closing(sqlite3.connect(database, timeout=0)) as connection:
-            return tuple(str(value) for (value,) in connection.execute(query))
-    return ()
 
 
 def save_state(client: Docker, settings: Settings, reporter: Reporter) -> None:

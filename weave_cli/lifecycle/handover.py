@@ -11,17 +11,17 @@ from weave_cli.base.clock import read_steady
 from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import RouterError, WeaveError
 from weave_cli.base.escaping import quote_word
-from weave_cli.base.json_values import Json, JsonError
 from weave_cli.base.plan import PlannedAction
 from weave_cli.deploy.config import flags
 from weave_cli.deploy.config.host_config import read_config
-from weave_cli.deploy.state_files import backup_path, find_state_directory, read_column
+from weave_cli.deploy.state_files import backup_path, find_state_directory
 from weave_cli.diagnosis.host_states import list_hosts
 from weave_cli.host.system.own_addresses import is_own_address
 from weave_cli.lifecycle.session import Session
 from weave_cli.router_api.report.ipam import Owner, find_lease, identify_owner, list_owners
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.sync import RESPONSE_TIMEOUT_S, STATUS_TIMEOUT_S, RouterClient
+from weave_cli.store.stopped_router import find_first_addresses
 
 #: Time for the router's last gossip to reach other hosts.
 _GOSSIP_GRACE_S: Final = 0.5
@@ -79,13 +79,10 @@ class Handover:
 
 def may_be_copy(session: Session) -> bool:
     """Return whether this host lacks an address with which it first ran, as a copy of its disk would."""
-    query = "SELECT value FROM meta WHERE key = 'name_history'"  # see router/peers/name_history.py
     # A running router locks its database.
     for directory in (find_state_directory(session.client, session.settings), backup_path()):
-        for text in read_column(directory, query):
-            with suppress(JsonError, ValueError):
-                history = Json.parse(text)
-                first = history.get("first", []).texts() or history.get("addresses", []).texts()
+        if (first := find_first_addresses(directory)) is not None:
+            with suppress(ValueError):
                 return not all(map(is_own_address, first))
     return False
 

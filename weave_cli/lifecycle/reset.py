@@ -29,7 +29,6 @@ from weave_cli.deploy.state_files import (
     erase_volume,
     find_state_directory,
     find_used_volume,
-    read_targets,
     save_state,
     using_state,
 )
@@ -62,8 +61,9 @@ from weave_cli.lifecycle.stop import plan_removal, warn_about_proxied
 from weave_cli.lifecycle.user_owned_notices import report_left_alone
 from weave_cli.net.join_advice import describe_removal
 from weave_cli.net.only_networks import format_option
-from weave_cli.router_api.discovery_settings import migrate_settings
+from weave_cli.router_api.discovery_settings import keep_settings
 from weave_cli.router_api.sync import RouterClient
+from weave_cli.store.stopped_router import read_discovery_settings, read_targets
 
 
 def plan_reset(
@@ -208,7 +208,7 @@ def store_peers(session: Session) -> None:
         neighbours = [host_of(entry["Address"]) for entry in router["Connections"] if find_peer(entry)]
         peers = tuple(router["Targets"] or neighbours)
     except RouterError:
-        peers = read_targets(find_state_directory(session.client, session.settings)) or config.peers
+        peers = tuple(read_targets(find_state_directory(session.client, session.settings))) or config.peers
     write_config(replace(config, peers=peers))
 
 
@@ -217,7 +217,7 @@ def clear_addresses(session: Session) -> None:
         clear_state(backup_path(), keep=(MEMBERS_FILE,))
         directory = find_state_directory(session.client, session.settings)
         if directory is not None and _has_stored_state(session):
-            migrate_settings(directory / "weave.db", config_path("discovery"))
+            keep_settings(config_path("discovery"), read_discovery_settings(directory))
             clear_state(directory, keep=(MEMBERS_FILE, NETWORK_FILE))
     save_state(session.client, session.settings, session.reporter)
 

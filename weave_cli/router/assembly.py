@@ -44,9 +44,9 @@ from weave_cli.router.peers.subsystem import PeersSubsystem
 from weave_cli.router.placements.subsystem import PlacementSubsystem
 from weave_cli.router.pump import Pump
 from weave_cli.router.reporting import make_report
-from weave_cli.router.store.database import Store
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.responses import RejoinResult
+from weave_cli.store.database import Store
 
 log = logging.getLogger(__name__)
 

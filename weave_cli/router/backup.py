@@ -21,8 +21,8 @@ from weave_cli.base.errors import StoreError
 from weave_cli.base.secret_files import DATABASE_FILE, MEMBERS_FILE, SHARE_FILE
 from weave_cli.daemon.timers import Timer
 from weave_cli.router.ipam.journal import SqliteJournal
-from weave_cli.router.store.database import Store, find_storage_warning
 from weave_cli.router_api.report.reports import Storage
+from weave_cli.store.database import Store, find_storage_warning
 
 log = logging.getLogger(__name__)
 

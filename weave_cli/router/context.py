@@ -13,8 +13,8 @@ from weave_cli.net.network_limit import NetworkLimit
 from weave_cli.router.mesh.gossip import Gossiper
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.pump import Pump, TimerSource
-from weave_cli.router.store.database import Store
 from weave_cli.router_api.report.reports import Report
+from weave_cli.store.database import Store
 
 #: Computes the response to an inquiry, given its arguments.
 InquiryHandler = Callable[[Sequence[str]], Awaitable[Mapping[str, Any]]]

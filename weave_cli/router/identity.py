@@ -21,7 +21,7 @@ from weave_cli.net.addresses import parse_cidr
 from weave_cli.router.ipam.journal import SqliteJournal
 from weave_cli.router.ipam.ring import as_cidr
 from weave_cli.router.peers.name_history import find_replacement
-from weave_cli.router.store.database import Store
+from weave_cli.store.database import Store
 
 log = logging.getLogger(__name__)
 

@@ -8,11 +8,9 @@ router cannot change the options with which the daemons run.
 
 from __future__ import annotations
 
-import json
 import re
-import sqlite3
 from collections.abc import Mapping
-from contextlib import closing, suppress
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -22,8 +20,6 @@ from weave_cli.base.secret_files import DamagedFileError, read_secret_file, writ
 from weave_cli.router_api.container_records import MAX_TEXT_LENGTH
 from weave_cli.router_api.discovery import parse_prefixes
 
-#: The key of the copy in the router's database, which was the only place in 0.4.0.
-DATABASE_KEY: Final = "discovery"
 _FILE: Final = "networks.json"
 _FORMAT: Final = 1
 _NAME: Final = re.compile(r"\w[\w.-]*")
@@ -76,15 +72,7 @@ def write_settings_file(directory: Path, networks: Mapping[str, NetworkSettings]
     write_secret_file(directory / _FILE, {"format": _FORMAT, "networks": rows})
 
 
-def migrate_settings(database: Path, directory: Path) -> None:
-    """Create the file from the database of a stopped 0.4.0 router, before that database is deleted."""
-    if (directory / _FILE).exists() or database.is_symlink() or not database.is_file():
-        return
-    try:
-        with closing(sqlite3.connect(database)) as connection:
-            row = connection.execute("SELECT value FROM meta WHERE key = ?", (DATABASE_KEY,)).fetchone()
-        networks = parse_settings(json.loads(row[0])) if row else {}
-    except (sqlite3.Error, TypeError, ValueError, UsageError):
-        return  # a reset is the remedy for a damaged database
-    if networks:
+def keep_settings(directory: Path, networks: Mapping[str, NetworkSettings]) -> None:
+    """Create the file from a database that is about to be deleted. 0.4.0 had the settings only there."""
+    if networks and not (directory / _FILE).exists():
         write_settings_file(directory, networks)

@@ -61,8 +61,8 @@ from weave_cli.router.networks.directory import NetworkDirectory
 from weave_cli.router.networks.former_blocks import FormerBlocks
 from weave_cli.router.peers import name_history, peer_contacts
 from weave_cli.router.peers.address_book import BOOK_KEY, AddressBook, Neighbour, TargetPeer
-from weave_cli.router.store.database import Store
 from weave_cli.router_api.discovery_settings import NetworkSettings, read_settings_file, write_settings_file
+from weave_cli.store.database import Store
 
 _CIDR = parse_cidr("10.32.0.5/12")
 _CONFIG = HostConfig(

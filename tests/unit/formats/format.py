@@ -24,8 +24,8 @@ from weave_cli.net.network_definition import Definition
 from weave_cli.net.roles import Role
 from weave_cli.plugin.journal import Journal
 from weave_cli.router.ipam.ring import Entry, Ring
-from weave_cli.router.store.database import Store
 from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord, Health
+from weave_cli.store.database import Store
 
 NOW = 1_790_000_000.0
 BOOT_ID = "6f1c0a52-93b7-4d0e-8a41-5c2e7d9b3f10"

@@ -8,8 +8,8 @@ from weave_cli.router.dns.records import messages as records
 from weave_cli.router.peers.other_addresses import OTHER_ADDRESSES_KEY, OtherAddresses
 from weave_cli.router.placements.channel import Entry, Greeting, Update, decode_update
 from weave_cli.router.placements.subsystem import load_placements, save_placements
-from weave_cli.router.store.database import Store
 from weave_cli.router_api.placements import CutOff, HostPlacements, PlacedService, Placement, Source, Takeover
+from weave_cli.store.database import Store
 
 _SHARED = Placement(
     project="shop",

@@ -35,8 +35,8 @@ from weave_cli.router.ipam.journal import SqliteJournal
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.directory import NetworkDirectory
 from weave_cli.router.networks.former_blocks import Block, FormerBlocks
-from weave_cli.router.store.database import Store
 from weave_cli.router_api.container_records import format_record, parse_record
+from weave_cli.store.database import Store
 
 
 def _open_directory(store: Store, former: FormerBlocks) -> NetworkDirectory:

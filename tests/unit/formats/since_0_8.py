@@ -40,9 +40,9 @@ from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.directory import NetworkDirectory
 from weave_cli.router.networks.former_blocks import FormerBlocks
 from weave_cli.router.peers.configured_peers import read_invited, save_invited
-from weave_cli.router.store.database import Store
 from weave_cli.router_api.compose_services import ComposeService
 from weave_cli.router_api.container_records import format_record, parse_record
+from weave_cli.store.database import Store
 
 _CIDR = parse_cidr("10.32.0.5/12")
 

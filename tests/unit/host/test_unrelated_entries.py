@@ -21,7 +21,7 @@ from weave_cli.host.netlink import routes
 from weave_cli.host.system import own_addresses, sysctls, unix_sockets
 from weave_cli.host.system.listeners import find_socket_owner
 from weave_cli.net.addresses import parse_cidr
-from weave_cli.router.store.database import find_disk
+from weave_cli.store.database import find_disk
 
 #: Invalid UTF-8, and what Python takes for white space or a line break although the kernel does not.
 _IN_NAMES = [b"a", b"\xff", b"\xd0", b"\x1c", b"\x1f", *(text.encode() for text in "я\x85\u2028\u3000")]

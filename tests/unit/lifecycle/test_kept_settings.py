@@ -12,7 +12,7 @@ from weave_cli.deploy.systemd import services
 from weave_cli.deploy.systemd.service_units import ROUTER_UNIT
 from weave_cli.host.system import systemd
 from weave_cli.lifecycle import executor
-from weave_cli.router.store.database import Store
+from weave_cli.store.database import Store
 
 
 @pytest.mark.parametrize(

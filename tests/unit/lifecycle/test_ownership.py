@@ -22,7 +22,7 @@ from weave_cli.deploy.systemd.service_units import (
 from weave_cli.host.system import systemd
 from weave_cli.lifecycle import executor, handover
 from weave_cli.plugin.journal import Journal
-from weave_cli.router.store.database import Store
+from weave_cli.store.database import Store
 
 _OUR_LABELS = {LABEL: "0.1.0"}
 _SECRETS = {

@@ -28,7 +28,7 @@ from weave_cli.engine.connection.docker_retry import DockerRetry
 from weave_cli.lifecycle import reset
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.router.peers.name_history import NameHistory
-from weave_cli.router.store.database import Store
+from weave_cli.store.database import Store
 
 _HANDED_OVER = "Handed this host's addresses over to other hosts."
 

@@ -23,7 +23,7 @@ from weave_cli.net.addresses import Cidr, Cidr6, parse_any_cidr, parse_cidr, sel
 from weave_cli.net.ipv6 import Ipv6Subnets, derive_address6
 
 if TYPE_CHECKING:
-    from weave_cli.router.store.database import Store
+    from weave_cli.store.database import Store
 
 log = logging.getLogger(__name__)
 

@@ -16,8 +16,8 @@ from typing import Final
 from weave_cli.base.errors import StoreError, UsageError
 from weave_cli.base.json_values import Json, JsonError
 from weave_cli.base.secret_files import read_secret_file, write_secret_file
-from weave_cli.router.store.database import Store
 from weave_cli.router_api.discovery import DEFAULT_PREFIXES, MAX_PREFIXES, has_prefix, parse_prefixes
+from weave_cli.store.database import Store
 
 log = logging.getLogger(__name__)
 

@@ -9,14 +9,14 @@ from pathlib import Path
 
 from weave_cli.base.errors import StoreError, UsageError
 from weave_cli.base.peer_names import PeerName
-from weave_cli.router.store.database import Store
 from weave_cli.router_api.discovery_settings import (
-    DATABASE_KEY,
     NetworkSettings,
     parse_settings,
     read_settings_file,
     write_settings_file,
 )
+from weave_cli.store.database import Store
+from weave_cli.store.schema import DISCOVERY_KEY
 
 log = logging.getLogger(__name__)
 
@@ -34,7 +34,7 @@ class Storage:
         self._store = store
         self._directory = directory
         self.has_file = directory is not None
-        self._saved = store.find_text(DATABASE_KEY) or "{}"
+        self._saved = store.find_text(DISCOVERY_KEY) or "{}"
 
     def load(self) -> State:
         """Load what is readable. Errors are only logged, because containers need the router."""
@@ -65,4 +65,4 @@ class Storage:
         rows = {name: {**entry.as_data(), "hosts": sorted(hosts)} for name, (entry, hosts) in state.items()}
         if (text := json.dumps(rows)) != self._saved:
             self._saved = text
-            self._store.save_text(DATABASE_KEY, text)
+            self._store.save_text(DISCOVERY_KEY, text)

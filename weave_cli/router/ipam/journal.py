@@ -18,7 +18,8 @@ from weave_cli.router.ipam.address_pool import OwnedAddresses, SavedState
 from weave_cli.router.ipam.operations import is_anonymous_owner
 from weave_cli.router.ipam.ring import VERSIONS_AHEAD, Entry, Ring, later_version
 from weave_cli.router.ipam.share_copy import ShareCopy, read_copy, remove_copy, write_copy
-from weave_cli.router.store.database import SAVE_TEXT, Statement, Store
+from weave_cli.store.database import Statement, Store
+from weave_cli.store.schema import SAVE_TEXT
 
 log = logging.getLogger(__name__)
 

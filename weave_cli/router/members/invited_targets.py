@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Mapping
 from weave_cli.base.peer_names import PeerName
 from weave_cli.router.members.invitations import Invitation
 from weave_cli.router.members.roster import Roster
-from weave_cli.router.store.formats import infer_invited
+from weave_cli.store.formats import infer_invited
 
 #: Returns the peer that was last seen at a target; None if none was since the user last gave that target.
 FindPeer = Callable[[str], PeerName | None]

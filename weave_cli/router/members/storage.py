@@ -23,7 +23,7 @@ from weave_cli.base.secret_files import describe_damage, digest_password, read_s
 from weave_cli.net.host_keys import SEED_SIZE, HostKey
 from weave_cli.router.members.invitations import Invitation, Invitations
 from weave_cli.router.members.roster import Roster
-from weave_cli.router.store.database import Statement
+from weave_cli.store.database import Statement
 
 log = logging.getLogger(__name__)
 

@@ -53,9 +53,9 @@ from weave_cli.router.networks.placement import (
     place_at_offset,
     place_outside,
 )
-from weave_cli.router.store.database import Store
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
 from weave_cli.router_api.shared_networks import NetworkEntry, NetworkRequest
+from weave_cli.store.database import Store
 
 log = logging.getLogger(__name__)
 

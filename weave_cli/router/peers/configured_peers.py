@@ -27,7 +27,7 @@ from weave_cli.host.system.peer_lookup import resolve_peer
 from weave_cli.net.addresses import split_target
 from weave_cli.router.mesh.dialling.schedule import DirectTarget
 from weave_cli.router.mesh.node import MeshNode
-from weave_cli.router.store.database import Store
+from weave_cli.store.database import Store
 
 log = logging.getLogger(__name__)
 

@@ -32,8 +32,8 @@ from weave_cli.router.mesh.name_conflicts import (
     read_since,
 )
 from weave_cli.router.peers.name_history import NameHistory
-from weave_cli.router.store.database import Store
 from weave_cli.router.wire.intro import Features
+from weave_cli.store.database import Store
 
 log = logging.getLogger(__name__)
 

@@ -16,11 +16,12 @@ from weave_cli.base.json_values import Json, JsonError
 from weave_cli.base.peer_names import PeerName, format_peer_name, parse_peer_name
 from weave_cli.host.system.identity import derive_peer_name
 from weave_cli.net.addresses import is_ipv6
-from weave_cli.router.store.database import Store
+from weave_cli.store.database import Store
+from weave_cli.store.formats import read_first_addresses
+from weave_cli.store.schema import NAME_HISTORY_KEY
 
 log = logging.getLogger(__name__)
 
-_KEY: Final = "name_history"
 _REPLACED_KEY: Final = "replaced_name"
 
 
@@ -37,8 +38,10 @@ class NameHistory:
         addresses: the host's current external addresses; empty while its network is not up.
         """
         self._store = store
-        self.since, self.former, previous, first = _decode(store.find_text(_KEY) or "{}", int(now))
-        self._first = first or previous or tuple(addresses)
+        self.since, self.former, previous, first = _decode(
+            store.find_text(NAME_HISTORY_KEY) or "{}", int(now)
+        )
+        self._first = first or tuple(addresses)
         self._addresses = previous
         # IPv6 is often up before DHCP has finished.
         if previous and (not addresses or (is_ipv6(addresses[0]) and not is_ipv6(previous[0]))):
@@ -67,7 +70,7 @@ class NameHistory:
             "addresses": self._addresses,
             "first": self._first,
         }
-        self._store.save_text(_KEY, json.dumps(saved))
+        self._store.save_text(NAME_HISTORY_KEY, json.dumps(saved))
 
 
 def _decode(text: str, now: int) -> tuple[int, tuple[str, ...], tuple[str, ...], tuple[str, ...]]:
@@ -75,8 +78,8 @@ def _decode(text: str, now: int) -> tuple[int, tuple[str, ...], tuple[str, ...],
     try:
         saved = Json.parse(text)
         since = saved.get("since", now).integer()
-        former, last, first = (saved.get(key, []).texts() for key in ("former", "addresses", "first"))
-        return since, former, last, first
+        former, last = (saved.get(key, []).texts() for key in ("former", "addresses"))
+        return since, former, last, read_first_addresses(saved)
     except JsonError as error:
         log.warning("discarding the unreadable history of this host's peer name: %s", error)
         return now, (), (), ()
@@ -87,7 +90,7 @@ def replace_name(store: Store, name: PeerName, rng: random.Random) -> None:
     new = derive_peer_name(rng.randbytes(32))
     store.save_text(f"{_REPLACED_KEY} {format_peer_name(name)}", format_peer_name(new))
     store.save_text(_REPLACED_KEY, "yes")
-    store.save_text(_KEY, "{}")
+    store.save_text(NAME_HISTORY_KEY, "{}")
 
 
 def find_replacement(store: Store, name: PeerName) -> PeerName:

@@ -22,8 +22,8 @@ from weave_cli.diagnosis.connections import format_failure
 from weave_cli.router.mesh.failure_detector import SILENCE_LIMIT_S
 from weave_cli.router.mesh.rate_limit import RateLimiter
 from weave_cli.router.mesh.rejections import Rejection
-from weave_cli.router.store.database import Store
 from weave_cli.router_api.report.mesh import RefusedHost, SilentPeer
+from weave_cli.store.database import Store
 
 log = logging.getLogger(__name__)
 

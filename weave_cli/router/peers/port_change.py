@@ -16,8 +16,8 @@ from weave_cli.base.secret_files import NETWORK_FILE, read_secret_file
 from weave_cli.daemon.router_options import RouterOptions
 from weave_cli.router.peers.address_book import BOOK_KEY, AddressBook
 from weave_cli.router.peers.configured_peers import read_invited, save_invited
-from weave_cli.router.store.database import Store
-from weave_cli.router.store.formats import infer_former_port
+from weave_cli.store.database import Store
+from weave_cli.store.formats import infer_former_port
 
 log = logging.getLogger(__name__)
 

@@ -23,7 +23,6 @@ from weave_cli.router.placements.channel import (
     parse_entries,
 )
 from weave_cli.router.placements.takeovers import list_new_cut_offs, restrict
-from weave_cli.router.store.database import Store
 from weave_cli.router_api.placements import (
     SYNC_TIMEOUT_S,
     HostPlacements,
@@ -33,6 +32,7 @@ from weave_cli.router_api.placements import (
     parse_host,
 )
 from weave_cli.router_api.report.reports import Report
+from weave_cli.store.database import Store
 
 log = logging.getLogger(__name__)
 

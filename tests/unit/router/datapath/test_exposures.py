@@ -20,7 +20,7 @@ from weave_cli.router.datapath.exposures import (
     encode_exposures,
     merge_exposures,
 )
-from weave_cli.router.store.database import Store
+from weave_cli.store.database import Store
 
 ONE, TWO, THREE = (parse_cidr(text) for text in ("10.1.0.1/16", "10.2.0.1/16", "10.3.0.1/16"))
 SAVED = (Exposure(ONE), Exposure(TWO, masquerades=False))

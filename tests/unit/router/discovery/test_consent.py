@@ -5,8 +5,8 @@ from contextlib import closing
 import pytest
 
 from weave_cli.router.discovery.consent import Consent
-from weave_cli.router.store.database import Store
 from weave_cli.router_api.discovery import DEFAULT_PREFIXES
+from weave_cli.store.database import Store
 
 
 def load(directory, replacement=None):

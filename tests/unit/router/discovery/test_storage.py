@@ -7,8 +7,9 @@ from contextlib import closing
 import pytest
 
 from weave_cli.router.discovery.storage import Storage
-from weave_cli.router.store.database import Store
-from weave_cli.router_api.discovery_settings import NetworkSettings, migrate_settings
+from weave_cli.router_api.discovery_settings import NetworkSettings, keep_settings
+from weave_cli.store.database import Store
+from weave_cli.store.stopped_router import read_discovery_settings
 
 SHOP = NetworkSettings("key:1", ("traefik.",))
 
@@ -33,13 +34,13 @@ def test_router_migrates_the_settings(database, tmp_path):
 
 
 def test_reset_migrates_the_settings(database, tmp_path):
-    migrate_settings(database, tmp_path)
+    keep_settings(tmp_path, read_discovery_settings(database.parent))
     assert load(tmp_path / "new.db") == {"shop": (SHOP, ())}
 
 
 def test_file_overrides_the_database(database, tmp_path):
     (tmp_path / "networks.json").write_text('\ufeff{"format": 1,\r\n"networks": {}}')
-    migrate_settings(database, tmp_path)
+    keep_settings(tmp_path, read_discovery_settings(database.parent))
     assert load(database) == {}
 
 

@@ -12,8 +12,8 @@ from weave_cli.base.peer_names import PeerName
 from weave_cli.router.mesh.name_conflicts import EarlierConnection
 from weave_cli.router.peers import name_guard
 from weave_cli.router.peers.name_guard import NameGuard
-from weave_cli.router.store.database import Store
 from weave_cli.router.wire.intro import Features
+from weave_cli.store.database import Store
 
 NAME, THIRD = PeerName(0x7A0000000002), PeerName(0x7A0000000001)
 ALIVE = (0.4, 0)

@@ -13,7 +13,7 @@ from weave_cli.router.peers.name_history import (
     joins_existing_mesh,
     replace_name,
 )
-from weave_cli.router.store.database import Store
+from weave_cli.store.database import Store
 
 NAME = PeerName(0x7A0000000001)
 

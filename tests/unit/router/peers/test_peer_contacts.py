@@ -9,7 +9,7 @@ import pytest
 from weave_cli.base.connection_failures import Failure
 from weave_cli.base.peer_names import PeerName
 from weave_cli.router.peers.peer_contacts import PeerContacts, UnreachablePeer
-from weave_cli.router.store.database import Store
+from weave_cli.store.database import Store
 
 HOST2, HOST3 = PeerName(2), PeerName(3)
 

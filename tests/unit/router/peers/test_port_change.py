@@ -9,7 +9,7 @@ from weave_cli.base.secret_files import NETWORK_FILE, write_secret_file
 from weave_cli.daemon.router_options import RouterOptions
 from weave_cli.router.peers.configured_peers import read_invited, save_invited
 from weave_cli.router.peers.port_change import follow_port_change
-from weave_cli.router.store.database import Store
+from weave_cli.store.database import Store
 
 _TARGETS = ["192.0.2.1:6783", "[2001:db8::1]:6783", "forwarded:2222", "plain"]
 _MOVED = ["192.0.2.1:7000", "[2001:db8::1]:7000", "forwarded:2222", "plain"]

@@ -8,9 +8,9 @@ from typing import Final, NamedTuple
 
 from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.router.dns.registry.entries import fold_name
-from weave_cli.router.store.formats import ANY_NETWORK
 from weave_cli.router_api.compose_services import ComposeService
 from weave_cli.router_api.container_records import ContainerRecord
+from weave_cli.store.formats import ANY_NETWORK
 
 log = logging.getLogger(__name__)
 

@@ -12,8 +12,8 @@ from weave_cli.base.peer_names import PeerName
 from weave_cli.host.system.identity import read_boot_id
 from weave_cli.router.dns.records.replication import FormerRecords
 from weave_cli.router.dns.registry.stored_names import MAX_SNAPSHOT_AGE_S
-from weave_cli.router.store.database import Store
 from weave_cli.router_api.container_records import format_record, parse_record
+from weave_cli.store.database import Store
 
 log = logging.getLogger(__name__)
 

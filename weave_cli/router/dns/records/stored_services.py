@@ -13,9 +13,9 @@ from weave_cli.base.peer_names import PeerName, format_peer_name, parse_peer_nam
 from weave_cli.host.system.identity import read_boot_id
 from weave_cli.router.dns.records.services import NameUse, Removal
 from weave_cli.router.dns.records.table import RecordTable
-from weave_cli.router.store.database import Store
-from weave_cli.router.store.formats import read_earlier_uses, read_name_uses
 from weave_cli.router_api.compose_services import ComposeService, format_services, parse_services
+from weave_cli.store.database import Store
+from weave_cli.store.formats import read_earlier_uses, read_name_uses
 
 log = logging.getLogger(__name__)
 

@@ -22,8 +22,8 @@ from weave_cli.host.system.identity import read_boot_id
 from weave_cli.net.addresses import Cidr, parse_any_cidr
 from weave_cli.net.ipv6 import find_ipv4
 from weave_cli.router.dns.registry.entries import Identity, NameEntry, fold_name
-from weave_cli.router.store.database import Store
-from weave_cli.router.store.formats import complete_name
+from weave_cli.store.database import Store
+from weave_cli.store.formats import complete_name
 
 log = logging.getLogger(__name__)
 

@@ -22,8 +22,8 @@ from weave_cli.router.dns.records.messages import (
 from weave_cli.router.dns.records.replication import RecordReplicator
 from weave_cli.router.dns.records.snapshot import save_record_snapshot, take_record_snapshot
 from weave_cli.router.dns.registry.previous_names import RECOVERY_S
-from weave_cli.router.store.database import Store
 from weave_cli.router_api.compose_services import ComposeService
+from weave_cli.store.database import Store
 
 US, THEM = PeerName(1), PeerName(2)
 

@@ -20,7 +20,7 @@ from weave_cli.router.dns.registry.previous_names import RECOVERY_S, RecoveringN
 from weave_cli.router.dns.registry.stored_names import save_name_snapshot, take_name_snapshot
 from weave_cli.router.dns.server import upstream
 from weave_cli.router.dns.server.server import DnsServer
-from weave_cli.router.store.database import Store
+from weave_cli.store.database import Store
 
 ADDRESS = parse_address("10.32.0.5")
 

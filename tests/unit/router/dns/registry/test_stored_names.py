@@ -10,7 +10,7 @@ import pytest
 from weave_cli.base.constants import EXPOSE_OWNER, EXTERN_OWNER
 from weave_cli.net.addresses import parse_address, parse_cidr
 from weave_cli.router.dns.registry.stored_names import PersistentName, PersistentNames
-from weave_cli.router.store.database import Store
+from weave_cli.store.database import Store
 
 PRINTER, GATEWAY, CONTAINER = map(parse_address, ("192.0.2.7", "10.32.0.1", "10.32.0.2"))
 ID = "a" * 64

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from weave_cli.router.store.database import find_disk, find_storage_warning
+from weave_cli.store.database import find_disk, find_storage_warning
 
 _MOUNTS = r"""
 600 500 0:70 / / rw,relatime master:1 - overlay overlay rw,lowerdir=/l

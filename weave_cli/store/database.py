@@ -19,26 +19,9 @@ from weave_cli.base.errors import StoreError
 from weave_cli.base.host_text import read_host_text
 from weave_cli.daemon.sqlite_wal import reserve_log
 from weave_cli.router_api.report.reports import Storage
+from weave_cli.store import schema
 
 Statement = tuple[str, tuple[object, ...]]
-
-_VERSION: Final = 1
-_SCHEMA: Final = """
-CREATE TABLE meta (key TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID;
-CREATE TABLE ring_entry (
-    token INTEGER PRIMARY KEY, peer INTEGER NOT NULL, version INTEGER NOT NULL, free INTEGER NOT NULL
-);
-CREATE TABLE seed (peer INTEGER PRIMARY KEY);
-CREATE TABLE owned (
-    address INTEGER PRIMARY KEY,
-    prefix_len INTEGER NOT NULL,
-    ident TEXT NOT NULL,
-    is_container INTEGER NOT NULL,
-    position INTEGER NOT NULL
-);
-CREATE TABLE target (position INTEGER PRIMARY KEY, peer TEXT NOT NULL);
-"""
-SAVE_TEXT: Final = "INSERT OR REPLACE INTO meta VALUES (?, ?)"
 
 _MOVE_AWAY: Final = "Move the file away; the router then recovers the addresses of running containers."
 #: Hints by the text of the error. SQLite's result codes do not distinguish schema errors from others.
@@ -96,7 +79,7 @@ class Store:
         """The stored targets; None if none were ever saved."""
         if self.find_text("has_targets") is None:
             return None
-        return [str(row[0]) for row in self.query("SELECT peer FROM target ORDER BY position")]
+        return [str(row[0]) for row in self.query(schema.LIST_TARGETS)]
 
     def save_targets(self, targets: Sequence[str]) -> None:
         """Store the peers that the user wants to be connected to."""
@@ -107,7 +90,7 @@ class Store:
 
     def find_text(self, key: str) -> str | None:
         """The value stored under this key; None if there is none."""
-        rows = self.query("SELECT value FROM meta WHERE key = ?", key)
+        rows = self.query(schema.FIND_TEXT, key)
         return str(rows[0][0]) if rows else None
 
     def find_number(self, key: str) -> int | None:
@@ -118,7 +101,7 @@ class Store:
             raise self._error("read", error) from error
 
     def save_text(self, key: str, text: str) -> None:
-        self.queue(SAVE_TEXT, key, text)
+        self.queue(schema.SAVE_TEXT, key, text)
 
     def commit_texts(self, texts: Mapping[str, str]) -> None:
         """Store a change before it takes effect. If that fails, it is not kept for the next commit."""
@@ -201,13 +184,16 @@ class Store:
             (version,) = self._db.execute("PRAGMA user_version").fetchone()
             self.is_new = version == 0
             if self.is_new:
-                self._db.executescript(f"BEGIN IMMEDIATE; {_SCHEMA} PRAGMA user_version={_VERSION}; COMMIT;")
+                self._db.executescript(
+                    f"BEGIN IMMEDIATE; {schema.TABLES} PRAGMA user_version={schema.VERSION}; COMMIT;"
+                )
             reserve_log(self._db, self.path)
         except sqlite3.Error as error:
             raise self._error("open", error) from error
-        if version not in (0, _VERSION):
+        if version not in (0, schema.VERSION):
             raise StoreError(
-                f"{self.path} was written by another version of weave (format {version}, not {_VERSION})",
+                f"{self.path} was written by another version of weave"
+                f" (format {version}, not {schema.VERSION})",
                 hint="Launch that version. Or, to discard this host's addresses and start over,"
                 " run 'weave reset --keep-config'.",
             )

@@ -36,6 +36,11 @@ def read_earlier_uses(removed_service: Json) -> Iterator[tuple[str, str]]:
     return read_name_uses(projects, removed_service.get("earlier_networks", {}))
 
 
+def read_first_addresses(name_history: Json) -> tuple[str, ...]:
+    """The host's earliest addresses. An early history has only the latest ones."""
+    return name_history.get("first", []).texts() or name_history.get("addresses", []).texts()
+
+
 def infer_former_port(targets: Collection[str], peers: Iterable[str], port: int) -> int | None:
     """The port of the last run, which releases before 0.5.0 did not store; None if nothing shows a change.
 

@@ -13,7 +13,7 @@ from tests.fakes.router_disk import JournalStore
 from weave_cli.base.errors import StoreError
 from weave_cli.base.peer_names import PeerName
 from weave_cli.net.addresses import parse_cidr
-from weave_cli.router.store.database import Store
+from weave_cli.store.database import Store
 
 US = PeerName(0x7A0000000001)
 _MOVE_AWAY = "Move the file away; the router then recovers the addresses of running containers."
@@ -90,7 +90,7 @@ def test_error_names_an_unwritable_path(file: str) -> None:
 
 
 def test_second_process_is_locked_out(store: JournalStore, path: Path) -> None:
-    program = "import sys, pathlib, weave_cli.router.store.database as s; s.Store(pathlib.Path(sys.argv[1]))"
+    program = "import sys, pathlib, weave_cli.store.database as s; s.Store(pathlib.Path(sys.argv[1]))"
     done = subprocess.run([sys.executable, "-c", program, path], capture_output=True, text=True, check=False)
     assert done.returncode != 0
     assert f"StoreError: cannot open {path}: database is locked" in done.stderr
