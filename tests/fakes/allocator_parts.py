@@ -68,7 +68,7 @@ class NoReserves:
         self, requester: PeerName, window: Range, demands: Mapping[Cidr, Demand], now: float
     ) -> None:
         self._allocator._operations.claims.release_spare(window)
-        self._allocator._donor.serve(window, requester, now, is_for_reserve=True)
+        self._allocator.exchange._donor.serve(window, requester, now, is_for_reserve=True)
 
     def next_wake(self) -> None:
         return None

@@ -182,7 +182,7 @@ def test_leader_asks_an_owner_that_it_learns_of_from_a_promise() -> None:
     join_without_reserve(network, 5, 4)
     # Gossip may be slower than the vote. Here, none of it reaches the leader.
     leader = network.cores[3].allocator
-    with patch.object(leader, "on_broadcast", return_value=None):
+    with patch.object(leader.exchange, "on_broadcast", return_value=None):
         part = max(leader.ring.owned_by(peer_name(4)), key=lambda part: part.size)
         network.cores[5].allocator.sender.ask_for_space(peer_name(4), part)
         network.drain(network.stations[5])

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from weave_cli.base.error_codes import NoticeCode
-from weave_cli.base.settings import is_older
 from weave_cli.deploy.config.launch_options import COMPONENTS, Component
 from weave_cli.deploy.config.values import list_changed
 from weave_cli.deploy.helper.resume_container import ACTIVE_SUFFIX
@@ -51,7 +50,7 @@ def _has_running_backup(before: Snapshot, now: HostState) -> bool:
     """Whether the old router runs and updates the backup. A stopped one writes it again at its start."""
     container = now.containers.get("router") if "router" in before.containers else None
     router = _find_unchanged_service("router", before, now) or container
-    return router is not None and router.is_running and not is_older(router.process.version or "", "0.11")
+    return router is not None and router.is_running
 
 
 def _find_unchanged_service(name: Component, before: Snapshot, now: HostState) -> Instance | None:

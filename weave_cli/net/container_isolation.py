@@ -1,12 +1,8 @@
 """How a network of `weave network create --isolate-containers` is marked. No I/O.
 
-The three marks are stored in definitions and in Docker. They keep off the containers of 0.5.0 and earlier,
-which attach no filters, and which can still reach the mesh through a router that accepts them:
-
-- Their plugins reject the value of the driver option, so they cannot create the Docker network. Their routers
-  still store and relay the definition.
-- The key differs from that of an ordinary network with this name, so an outdated copy has another VNI.
-- They reject the ID of the address pool, which Docker stores.
+Three marks are stored in definitions and in Docker, so none may change: the value of a driver option, the
+prefix of the key, and the suffix of the address pool's ID. A plugin that cannot isolate containers rejects
+the first and the last. The key gives the network another VNI than an ordinary one with this name.
 """
 
 from __future__ import annotations

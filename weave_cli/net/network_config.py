@@ -31,7 +31,7 @@ from weave_cli.net.container_isolation import KEY_PREFIX, isolates_containers
 from weave_cli.net.network_definition import MAX_OPTIONS
 from weave_cli.net.networks import derive_isolated_network
 
-#: Separate from MULTICAST_OPTION, because 0.6.0 ignores unknown options but refuses unknown values.
+#: Definitions store it as an option of its own.
 MULTICAST_FALLBACK_OPTION: Final = f"{MULTICAST_OPTION}-fallback"
 
 _ISOLATED_DRIVERS: Final = frozenset({GLOBAL_DRIVER, SWARM_DRIVER})

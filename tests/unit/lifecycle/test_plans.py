@@ -307,13 +307,3 @@ def test_a_rollback_removes_no_network_unless_the_old_plugin_runs_again():
 def test_an_old_container_is_stopped_unless_it_has_exited(status, stops):
     plan = Planner(make_goal("proxy"), make_state(f"weaveproxy:{status}")).plan()
     assert ("stop weaveproxy" in describe(plan.change)) == stops
-
-
-def test_rollback_discards_the_backup_if_a_reboot_has_started_an_earlier_release():
-    state = make_state("weave")
-    router = state.containers["router"]
-    old = replace(router, process=replace(router.process, version="0.10.3"))
-    transaction = Transaction(take_snapshot(state), _BOTH, Phase.SWITCHING)
-    assert "discard_backup" in describe(
-        plan_rollback(transaction, replace(state, containers={"router": old}))
-    )

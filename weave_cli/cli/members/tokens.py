@@ -42,9 +42,6 @@ def add_token(options: LaunchOptions, text: str | None, path: str | None) -> Lau
     names = [name for name, is_given in given.items() if is_given]
     if len(names) > 1:
         raise UsageError(f"{names[0]} cannot be used with {names[1]}", hint="Omit one or the other.")
-    if text is not None and "#" in options.peers:
-        # Up to 0.10.3, `weave invite` prints a comment. An interactive zsh passes it on, as does `$(...)`.
-        options = replace(options, peers=options.peers[: options.peers.index("#")])
     if any(PREFIX in peer for peer in options.peers):  # it would end up in the router's command line
         raise UsageError("a token is not a peer", hint="Give it with --join.", code=Code.BAD_TOKEN)
     if path is not None:

@@ -25,10 +25,8 @@ from weave_cli.engine.container_values import OurContainer
 from weave_cli.host.system import systemd
 
 CONTAINER: Final = "weave-recovery"
-#: Units of earlier releases name this module and run the installed build, so it must not move.
+#: A unit outlives an upgrade of the package, so this module must not move.
 _MODULE: Final = "weave_cli.cli.launch.recovery_main"
-#: The job ignores this argument. 0.10.3 takes a job without it for one that has no record of its change.
-_HAS_RECORD: Final = "--recorded"
 
 
 def exists(client: Docker) -> bool:
@@ -38,14 +36,11 @@ def exists(client: Docker) -> bool:
 def start(client: Docker, settings: Settings, *, as_service: bool) -> None:
     if as_service:
         services.check_name(RECOVERY_UNIT)
-        systemd.write_units(
-            {RECOVERY_UNIT: make_recovery_unit((_MODULE, _HAS_RECORD), settings.docker_socket)}
-        )
+        systemd.write_units({RECOVERY_UNIT: make_recovery_unit((_MODULE,), settings.docker_socket)})
         systemd.control("enable", "--now", RECOVERY_UNIT)
         return
     if not _find_container(client):
         config = make_job_config(settings, image_name(), _MODULE, "recovery")
-        config["Cmd"] += (_HAS_RECORD,)
         config["HostConfig"]["RestartPolicy"] = {"Name": "always"}
         with docker_errors(f"create container {CONTAINER}"):
             create_from_config(client, config, CONTAINER)

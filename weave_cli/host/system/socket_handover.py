@@ -20,7 +20,7 @@ from weave_cli.host.system.unix_sockets import bind_unix_socket
 
 _PATH: Final = f"{ROUTER_DIRECTORY}/handover.sock"
 _TIMEOUT_S: Final = 5.0
-#: The key of weaveDNS's socket, as 0.4.0 sends it.
+#: The key of weaveDNS's socket.
 _DNS: Final = "\0"
 _MAX_KEY_BYTES: Final = 1024
 

@@ -30,7 +30,7 @@ log = logging.getLogger(__name__)
 #: Keys in the store.
 _KEY: Final = "exposures"
 _DNS_KEY: Final = "exposure dns"
-#: `{"10.32.0.1/12": ["192.168.1.0/24"]}`. It has a key of its own, so that 0.10.3 can read the others.
+#: `{"10.32.0.1/12": ["192.168.1.0/24"]}`.
 _SOURCES_KEY: Final = "exposure sources"
 _MASQUERADED: Final = "masquerade"
 _PLAIN: Final = "plain"

@@ -3,8 +3,7 @@
 Of two definitions with the same name, the higher version wins. A removed network is kept as a tombstone, so
 that a returning host does not restore it. Tombstones expire after a week, once all hosts have them.
 
-Networks with a subnet outside the address range are stored and sent in a separate table. Early builds of
-0.2.0 ignore it, and would otherwise assign those addresses without coordinating with other hosts.
+Networks with a subnet outside the address range are stored and sent in a separate table.
 """
 
 from __future__ import annotations

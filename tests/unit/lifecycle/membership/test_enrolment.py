@@ -62,12 +62,6 @@ def test_options_take_precedence_over_the_variable(monkeypatch: pytest.MonkeyPat
     assert add_token(LaunchOptions(peers=("host3",)), TEXT, None).peers == ("host3",)
 
 
-def test_the_comment_of_the_printed_line_is_not_a_list_of_peers() -> None:
-    comment = ("#", "valid", "for", "one", "host,")
-    assert add_token(LaunchOptions(peers=("host3", *comment)), TEXT, None).peers == ("host3",)
-    assert add_token(LaunchOptions(peers=(TEXT[40:], *comment)), TEXT[:40], None).token == TOKEN
-
-
 @pytest.mark.usefixtures("inviter")
 def test_variables_count_like_options_in_a_join(tmp_path: Path) -> None:
     with pytest.raises(UsageError, match="WEAVE_PORT must be the same on all hosts"):
