@@ -26,6 +26,7 @@ VERSIONS: Final = {
     "964e9d80": "0.10.1",
     "16d81648": "0.10.2",
     "fd6526b6": "0.10.3",
+    "6cb0f3da": "0.11.0",
 }
 RELEASES: Final = tuple(VERSIONS)
 #: The releases on both sides of the limit for routers in the mesh.

@@ -28,7 +28,7 @@ class Configuration(NamedTuple):
     mtu: Literal["default", "option", "underlay"]
     """What lowers the MTU: WEAVE_MTU, or the link between the hosts."""
     attach: Literal["plugin", "proxy", "attach"]
-    release: Literal["current", "16d81648", "fd6526b6"]
+    release: Literal["current", "fd6526b6", "6cb0f3da"]
     """The code that launches the hosts. An earlier release is then upgraded."""
     ipv6: bool = False
     """Containers have IPv6 addresses."""
@@ -99,32 +99,32 @@ ALL: Final = _parse("""
       ipv6 expose forward discovery expose_network
 20.10 ipv6 dialled  automatic family  default  proxy  current
       ipv6 discovery
-20.10 ipv4 dialled  isolated  address option   plugin 16d81648
+20.10 ipv4 dialled  isolated  address option   plugin fd6526b6
       expose forward ephemeral expose_network services isolate_containers only_networks
 20.10 ipv4 invited  isolated  family  underlay attach current
       ipv6 discovery expose_network isolate_containers ip_range
-20.10 dual none     automatic address option   attach fd6526b6
+20.10 dual none     automatic address option   attach 6cb0f3da
       ipv6 expose discovery ip_range only_networks
-20.10 ipv4 password automatic address default  proxy  fd6526b6
+20.10 ipv4 password automatic address default  proxy  6cb0f3da
       dns_default no_shortcut expose_network ip_range
-20.10 ipv4 trusted  internal  all     default  attach 16d81648
+20.10 ipv4 trusted  internal  all     default  attach fd6526b6
       expose forward
-28.5  dual dialled  internal  all     underlay attach fd6526b6
+28.5  dual dialled  internal  all     underlay attach 6cb0f3da
       dns_default no_shortcut services ip_range
-28.5  ipv6 invited  internal  address option   plugin fd6526b6
+28.5  ipv6 invited  internal  address option   plugin 6cb0f3da
       dns_default no_shortcut expose_network services
-28.5  ipv6 invited  automatic all     default  proxy  16d81648
+28.5  ipv6 invited  automatic all     default  proxy  fd6526b6
       ipv6 forward ephemeral no_shortcut ip_range only_networks
-28.5  ipv6 none     isolated  all     default  plugin 16d81648
+28.5  ipv6 none     isolated  all     default  plugin fd6526b6
       dns_default expose_network services isolate_containers
 28.5  ipv4 none     internal  family  underlay proxy  current
       expose dns_default forward ephemeral no_shortcut
 28.5  ipv6 password isolated  all     option   attach current
       expose ephemeral
-28.5  dual password internal  family  underlay plugin 16d81648
+28.5  dual password internal  family  underlay plugin fd6526b6
       ipv6 forward discovery services isolate_containers only_networks
 28.5  ipv6 trusted  automatic address underlay plugin current
       ipv6 dns_default discovery expose_network services isolate_containers ip_range only_networks
-28.5  dual trusted  isolated  family  option   proxy  fd6526b6
+28.5  dual trusted  isolated  family  option   proxy  6cb0f3da
       forward ephemeral no_shortcut discovery services isolate_containers
 """)

@@ -59,8 +59,6 @@ def test_a_mesh_of_the_last_release_is_upgraded_host_by_host(spare_pair):
     _check_echo(home)
     versions = _read_versions(home)
     assert versions["router"] != weave_cli.__version__ and versions["outdated"] == _ALL
-    allow = f"weave expose --allow-from {server.ip}/32 2>&1"
-    assert "has ignored --allow-from" in home.run(allow)
     _check_rollback(home, server, added_names)
 
     for host, upgrade in ((home, "weave relaunch"), (server, "weave stop && weave launch --resume")):
@@ -73,7 +71,6 @@ def test_a_mesh_of_the_last_release_is_upgraded_host_by_host(spare_pair):
         _wait_for_names(host, added_names)
         _check_echo(home)
     assert len(home.run(_LIST_IMAGES).split()) == 1
-    assert "has ignored" not in home.run(allow)
 
     new = start(home, "new", ON_SHOP)
     home.run("docker start resting && docker restart proxied")
