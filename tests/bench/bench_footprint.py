@@ -59,7 +59,8 @@ def collect(hosts: Hosts, baseline: str = "") -> list[Row]:
 
     def cpu_row(measure: str, script: str, repeats: int = 1) -> Row:
         runs = {
-            host.name: partial(_cpu_ms, host, script.format(weave=weave[host]), repeats) for host in measured
+            host.name: partial(measure_cpu_ms, host, script.format(weave=weave[host]), repeats)
+            for host in measured
         }
         return compare(f"CPU time of {measure}", *alternate(_RUNS, **runs).values())
 
@@ -76,7 +77,7 @@ def collect(hosts: Hosts, baseline: str = "") -> list[Row]:
         cpu_row("weave launch and reset", "{weave} launch && {weave} reset"),
     ]
     _use(hosts, weave)
-    own, *other = map(_read_memory_mb, measured)
+    own, *other = map(read_memory_mb, measured)
     completion = "COMP_LINE='weave attach ' _WEAVE_COMPLETE=bash_complete {weave}"
     rows.append(cpu_row("completing a container's name", completion, repeats=10))
     rows += [
@@ -114,7 +115,7 @@ def _list_processes(host: LabHost) -> list[Path]:
     return [path for path in host.outside("/proc").iterdir() if path.name.isdecimal()]
 
 
-def _cpu_ms(host: LabHost, script: str, repeats: int) -> float:
+def measure_cpu_ms(host: LabHost, script: str, repeats: int) -> float:
     """Return the CPU time that one run of the script costs the host."""
     before = _host_cpu_s(host)
     # The shell's parent is outside the host, so the shell reports the time of its own children.
@@ -136,17 +137,17 @@ def _parse_cpu_s(stat: str) -> float:
     return sum(map(int, stat.rpartition(")")[2].split()[11:15])) / os.sysconf("SC_CLK_TCK")
 
 
-def _read_memory_mb(host: LabHost) -> dict[str, float]:
-    """Return the PSS of each daemon and their total. Raises BenchError if one is not running."""
+def read_memory_mb(host: LabHost) -> dict[str, float]:
+    """Return each daemon's PSS and the total. Raises BenchError unless all but the proxy run."""
     frames: dict[str, set[int]] = {}
     for process in _list_processes(host):
         with suppress(FileNotFoundError, ProcessLookupError):
             if match := re.search(r"\0-m\0weave_cli\.([\w.]+)", (process / "cmdline").read_text()):
                 frames[match[1] if match[1] in _PROGRAMS else "sleeve"] = set(_read_frames(process))
-    if len(frames) != len(_NAMES) or any(len(pages) < 2 for pages in frames.values()):
+    if not {*_NAMES} - {"proxy"} <= {*frames} or any(len(pages) < 2 for pages in frames.values()):
         raise BenchError(f"cannot read the pages of all daemons on {host.name}")
     users = Counter(frame for pages in frames.values() for frame in pages)
-    sizes = {name: sum(_PAGE_SIZE / users[frame] for frame in frames[name]) / 1e6 for name in _NAMES}
+    sizes = {name: sum(_PAGE_SIZE / users[frame] for frame in frames.get(name, ())) / 1e6 for name in _NAMES}
     return {**sizes, "total": sum(sizes.values())}
 
 

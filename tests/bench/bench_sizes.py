@@ -2,9 +2,9 @@
 
     python -m tests.bench.bench_sizes [--engine VERSION] [--release COMMIT] [--aliases N] [FACTOR]
 
-The usual host has 40 running containers with 20 labels each, 6 networks in use and 100 added names. The
-larger one has FACTOR (10) times as many of each, but only 100 of its containers run. With `--aliases`, each
-container has that many aliases.
+The usual host has 40 running containers with 20 labels each, 6 networks in use and 100 added names, and
+a Compose project of 7 services. The larger one has FACTOR (10) times as many of each, but only 100 of its
+containers run. With `--aliases`, each container has that many aliases.
 
 A figure is the CPU time of all of the host's processes, including Docker, in one run. It is shown in
 milliseconds, and as a multiple of `docker ps -a` at that size. Commands that take a container or a network
@@ -14,6 +14,7 @@ get one that is not part of those numbers.
 from __future__ import annotations
 
 import argparse
+import re
 from typing import Final
 
 from tests.bench.growth import Figures, render_growth
@@ -49,6 +50,8 @@ _CHANGES: Final = (
     "weave discovery disable net0",
     "docker rm -f first probe",
     "weave network rm extra",
+    "cd /var/lib/shop && weave place s0",
+    "cd /var/lib/shop && weave place",
     "weave invite",
     "join",
     "weave connectivity test || true",
@@ -74,12 +77,14 @@ def _fill(host: LabHost, weave: str, factor: int, aliases: int) -> None:
         + " busybox sleep 1d"
         for number in range(40 * factor)
     ]
+    project = "services:\n" + "".join(f"  s{number}:\n    image: busybox\n" for number in range(7 * factor))
+    host.run("mkdir -p /var/lib/shop && cat >/var/lib/shop/compose.yaml", stdin=project)
     host.run(f"xargs -L1 -P2 docker && sleep {_SETTLE_S}", stdin="\n".join(lines), timeout=_LIMIT_S)
 
 
 def _measure(host: LabHost, other: LabHost, weave: str) -> Figures:
     def cost(command: str, settle_s: float = 0) -> float:
-        line = weave + command.removeprefix("weave") if command.startswith("weave") else command
+        line = re.sub("(^|&& )weave", lambda match: match[1] + weave, command)
         return float(host.run(f"python -m tests.bench.host_cpu {settle_s} '{line}'", timeout=_LIMIT_S))
 
     def join() -> float:
@@ -102,7 +107,7 @@ def main() -> None:
     parser.add_argument("--aliases", type=int, default=0)
     arguments = parser.parse_args()
     prepare_process()
-    weave = f"env -C / PYTHONPATH={DIRECTORY} python -m weave_cli" if arguments.release else "weave"
+    weave = f"PYTHONPATH={DIRECTORY} python -P -m weave_cli" if arguments.release else "weave"
     columns = {}
     for label, factor in (("usual", 1), ("larger", arguments.factor)):
         with Lab(engines.prepare(arguments.engine)) as lab:

@@ -29,10 +29,10 @@ from tests.lab.harness.hosts import Lab, LabHost
 from tests.lab.helpers.operations import at_once
 from tests.lab.helpers.other_builds import OTHER
 
-_DEADLINE_S: Final = 1800.0
+DEADLINE_S: Final = 1800.0
 #: The router repeats the announcements of new containers for this long.
-_ANNOUNCING_S: Final = 75.0
-_DAEMONS: Final = tuple(program for program in PROGRAMS if program != "dockerd")
+ANNOUNCING_S: Final = 75.0
+DAEMONS: Final = tuple(program for program in PROGRAMS if program != "dockerd")
 
 
 def measure(host: LabHost, counts: list[int], runs: int) -> dict[int, Figures]:
@@ -41,24 +41,24 @@ def measure(host: LabHost, counts: list[int], runs: int) -> dict[int, Figures]:
     run = "docker run -d --init --net=shop busybox sleep 1d"
     columns = {}
     for before, count in zip([0, *counts], counts, strict=False):
-        host.run(f"seq {count - before} | xargs -P4 -I. {run}", timeout=_DEADLINE_S)
-        time.sleep(_ANNOUNCING_S)
-        columns[count] = _measure_starts(host, runs) | _measure_delays(host, runs)
+        host.run(f"seq {count - before} | xargs -P4 -I. {run}", timeout=DEADLINE_S)
+        time.sleep(ANNOUNCING_S)
+        columns[count] = measure_starts(host, runs) | _measure_delays(host, runs)
     return columns
 
 
-def _read_rows(host: LabHost, program: str) -> list[dict[str, Any]]:
-    output = host.run(f"cd {REPOSITORY} && {sys.executable} -m tests.bench.{program}", timeout=_DEADLINE_S)
+def read_rows(host: LabHost, program: str) -> list[dict[str, Any]]:
+    output = host.run(f"cd {REPOSITORY} && {sys.executable} -m tests.bench.{program}", timeout=DEADLINE_S)
     return list(map(json.loads, output.splitlines()))
 
 
 def _measure_delays(host: LabHost, runs: int) -> Figures:
-    rows = _read_rows(host, f"repair_delays {runs}")
+    rows = read_rows(host, f"repair_delays {runs}")
     return {f"delay: {name}, ms": statistics.median(row[name] for row in rows) for name in rows[0]}
 
 
-def _measure_starts(host: LabHost, runs: int) -> Figures:
-    rows = _read_rows(host, f"start_cost {runs} {IDLE} shop plain")
+def measure_starts(host: LabHost, runs: int) -> Figures:
+    rows = read_rows(host, f"start_cost {runs} {IDLE} shop plain")
 
     def read_median(network: str, program: str) -> float:
         return statistics.median(row[program] for row in rows if row["network"] == network)
@@ -67,12 +67,9 @@ def _measure_starts(host: LabHost, runs: int) -> Figures:
     for label, network in (("weave", "shop"), ("bridge", "plain")):
         used = {program: read_median(network, program) - read_median(IDLE, program) for program in PROGRAMS}
         figures |= {f"{label}: {program}, ms": used_ms for program, used_ms in used.items()}
-        figures[f"{label}: our daemons, ms"] = ours = sum(used[program] for program in _DAEMONS)
+        figures[f"{label}: our daemons, ms"] = ours = sum(used[program] for program in DAEMONS)
         figures[f"{label}: our daemons / dockerd"] = ours / used["dockerd"]
-    figures["idle: our daemons, ms"] = sum(read_median(IDLE, program) for program in _DAEMONS)
-    pids = "$(pgrep -f 'm weave_cli[.]')"
-    pss = host.run(f"for pid in {pids}; do grep ^Pss: /proc/$pid/smaps_rollup; done").split()[1::3]
-    figures["memory of our daemons, MB"] = sum(map(int, pss)) / 1000
+    figures["idle: our daemons, ms"] = sum(read_median(IDLE, program) for program in DAEMONS)
     return figures
 
 

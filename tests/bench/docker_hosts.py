@@ -56,14 +56,22 @@ def run_on_hosts(hosts: Hosts, benchmark: Callable[[Hosts], list[Row]]) -> list[
         raise BenchError(str(error)) from error
 
 
+def install_build(host: LabHost, release: str | None) -> None:
+    """Install a release as `OTHER`, or this code in the same way."""
+    if release:
+        install_release(host, release)
+    else:
+        host.run(f"mkdir -p {DIRECTORY} && cp -a {REPOSITORY}/weave_cli {DIRECTORY}")
+        host.run(f"python -m compileall -q {DIRECTORY}", timeout=300)
+
+
 def install_builds(lab: Lab, release: str | None) -> dict[str, LabHost]:
     """Install this code as `OTHER` on one host, and a release in the same way on another."""
     hosts = {"new": lab.host(1)}
-    hosts["new"].run(f"mkdir -p {DIRECTORY} && cp -a {REPOSITORY}/weave_cli {DIRECTORY}")
-    hosts["new"].run(f"python -m compileall -q {DIRECTORY}", timeout=300)
+    install_build(hosts["new"], None)
     if release:
         hosts["old"] = lab.host(2)
-        install_release(hosts["old"], release)
+        install_build(hosts["old"], release)
     return hosts
 
 

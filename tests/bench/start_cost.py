@@ -20,8 +20,9 @@ from tests.bench.measure import process_cpu_s
 
 #: The daemons follow an event up to 3 s later.
 _SETTLE_S: Final = 3.5
+ROUND_S: Final = 2 * _SETTLE_S
 IDLE: Final = "idle"
-#: Patterns for the command lines. The router's includes the `sleeve` process.
+#: Patterns for the command lines. The router's includes the forwarder.
 PROGRAMS: Final = {
     "dockerd": "^[^ ]*dockerd",
     "router": "m weave_cli[.]router",
@@ -31,7 +32,7 @@ PROGRAMS: Final = {
 
 
 def main(count: int, networks: list[str]) -> None:
-    pids = {program: _run(f"pgrep -f '{pattern}'").split() for program, pattern in PROGRAMS.items()}
+    pids = {program: _find_pids(pattern) for program, pattern in PROGRAMS.items()}
     for network in networks * count:
         before = {program: _read_cpu_ms(pids[program]) for program in PROGRAMS}
         for command in (
@@ -39,7 +40,7 @@ def main(count: int, networks: list[str]) -> None:
             "docker rm -f bench",
         ):
             if network != IDLE:
-                _run(command)
+                subprocess.run(command.split(), check=True, stdout=subprocess.DEVNULL)
             time.sleep(_SETTLE_S)
         used = {program: _read_cpu_ms(pids[program]) - before[program] for program in PROGRAMS}
         print(json.dumps({"network": network, **used}))
@@ -55,9 +56,9 @@ def _read_cpu_ms(pids: list[str]) -> float:
     return total_s * 1000
 
 
-def _run(command: str) -> str:
-    # With `exec`, pgrep does not find its own shell.
-    return subprocess.check_output(f"exec {command}", shell=True, text=True).strip()
+def _find_pids(pattern: str) -> list[str]:
+    """The result is empty for the proxy on a host that has none."""
+    return subprocess.run(["pgrep", "-f", pattern], stdout=subprocess.PIPE, text=True).stdout.split()
 
 
 if __name__ == "__main__":
