@@ -19,6 +19,7 @@ from typing import Final
 
 from tests.bench.growth import Figures, render_growth
 from tests.bench.measure import prepare_process
+from tests.lab.compose import compose_plugin
 from tests.lab.harness import engines
 from tests.lab.harness.hosts import Lab, LabHost
 from tests.lab.helpers.other_builds import DIRECTORY, install_release
@@ -77,6 +78,7 @@ def _fill(host: LabHost, weave: str, factor: int, aliases: int) -> None:
         + " busybox sleep 1d"
         for number in range(40 * factor)
     ]
+    compose_plugin.install(host)
     project = "services:\n" + "".join(f"  s{number}:\n    image: busybox\n" for number in range(7 * factor))
     host.run("mkdir -p /var/lib/shop && cat >/var/lib/shop/compose.yaml", stdin=project)
     host.run(f"xargs -L1 -P2 docker && sleep {_SETTLE_S}", stdin="\n".join(lines), timeout=_LIMIT_S)
