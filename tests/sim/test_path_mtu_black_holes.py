@@ -31,6 +31,7 @@ from weave_cli.router.datapath.overlay.switch import BestChanged, OverlaySwitch
 from weave_cli.router.datapath.sleeve.connection import SleeveConnection, SpecialReady
 from weave_cli.router.datapath.vxlan.connection import HeartbeatReady, VxlanConnection
 from weave_cli.router.datapath.vxlan.heartbeat import decode_heartbeat
+from weave_cli.router.datapath.vxlan.path_mtu import IDLE_INTERVAL_S
 
 MTU = 1450
 #: The MTU of both hosts' links, which is all that their kernels know.
@@ -108,6 +109,7 @@ class Path:
         self.now = 0.0
         self.limit = LINK_MTU
         self.loss = self.rng.choice([0, 0, 0.01, 0.05])
+        self.is_used = seed % 3 != 0
         self._slowest_s = self.rng.choice([0.002, 0.05])
         self._order = itertools.count()
         self._in_flight: list[tuple[float, int, Callable[[], None]]] = []
@@ -144,6 +146,8 @@ class Path:
                 if wake is not None and wake <= self.now:
                     overlay.on_wake(self.now)
             for side in self.ends:
+                if self.is_used:
+                    side.vxlan.on_traffic()
                 side.settle()
 
     def best(self) -> list[str | None]:
@@ -156,7 +160,7 @@ def test_large_frames_get_through_soon_after_the_path_changes(seed: int) -> None
     path.limit = path.rng.choice([LINK_MTU, path.rng.randrange(700, LINK_MTU)])
     for _ in range(4):
         # Longer than the longest probation after this few changes.
-        path.run(path.rng.uniform(100, 400))
+        path.run(path.rng.uniform(100, 400) + (0 if path.is_used else IDLE_INTERVAL_S))
         if path.limit == LINK_MTU:
             assert path.best() == [VXLAN, VXLAN]
         else:

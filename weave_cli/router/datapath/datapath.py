@@ -183,10 +183,11 @@ class DataPath:
         return [each.vxlan for each in networks] + [each.vxlan6 for each in networks if has_vxlan6]
 
     def _check_path(self, conn_id: int) -> None:
-        """Check a connection's VXLAN path, provided that its sleeve works.
+        """Check a VXLAN path that carries traffic.
 
-        Without a working sleeve, leaving VXLAN early would only close the connection.
+        Without a working sleeve, only its MTU is tested: leaving VXLAN early would close the connection.
         """
+        self.connections.vxlan.drive(conn_id, lambda overlay, _: overlay.on_traffic())
         if (sleeve := self.connections.sleeve.overlays.get(conn_id)) and sleeve.is_working:
             self.connections.vxlan.drive(conn_id, lambda overlay, now: overlay.check(now))
 

@@ -47,6 +47,8 @@ class Pair:
         self.events: dict[str, list[object]] = {"a": [], "b": []}
         self.heartbeats: dict[str, list[tuple[float, HeartbeatKind]]] = {"a": [], "b": []}
         self.loses: Loss = lambda now, sender, kind: False
+        #: The ends that send frames all the time.
+        self.busy = "ab"
 
     def start(self, *names: str) -> None:
         for name in names:
@@ -83,6 +85,8 @@ class Pair:
                 self.now = START + end
                 return
             self.now = min(wakes)
+            for name in self.busy:
+                self.ends[name].on_traffic()
             for overlay in self.ends.values():
                 wake = overlay.next_wake()
                 if wake is not None and wake <= self.now:

@@ -56,6 +56,54 @@ def test_large_heartbeats_are_infrequent_on_a_healthy_path(pair: Pair) -> None:
     assert len(pair.heartbeats["a"]) < 1.55 * len([kind for _, kind in pair.heartbeats["a"] if kind is PLAIN])
 
 
+def list_large(pair: Pair, name: str) -> list[float]:
+    return [when for when, kind in pair.heartbeats[name] if kind is not PLAIN]
+
+
+def test_only_an_end_that_sends_frames_keeps_sending_large_heartbeats(pair: Pair) -> None:
+    pair.busy = "a"
+    pair.start("a", "b")
+    pair.run_until(600)
+    assert len(list_large(pair, "a")) > 50 and len(list_large(pair, "b")) == 5
+    small = [when for when, kind in pair.heartbeats["b"] if kind is PLAIN]
+    assert all(later - earlier <= 5.5 for earlier, later in pairwise(small))
+
+
+@pytest.mark.parametrize(("has_sleeve", "limit_s"), [(True, 7), (False, 12)])
+def test_one_frame_reveals_a_black_hole_in_an_idle_path(pair: Pair, has_sleeve: bool, limit_s: int) -> None:
+    pair.busy = ""
+    pair.start("a", "b")
+    pair.run_until(10)
+    pair.loses = black_hole_from("a")
+    pair.run_until(30)
+    assert list_large(pair, "a") == [0]
+    pair.ends["a"].on_traffic()
+    if has_sleeve:
+        pair.ends["a"].check(pair.now)
+        pair.settle()
+        assert list_large(pair, "a") == [0, 30]
+    pair.run_until(30 + limit_s)
+    assert all(end.has_black_hole for end in pair.ends.values())
+
+
+def test_black_hole_in_a_path_that_stays_idle_is_found_in_minutes(pair: Pair) -> None:
+    pair.busy = ""
+    pair.start("a", "b")
+    pair.loses = black_hole_from("a")
+    pair.run_until(140)
+    assert all(end.has_black_hole for end in pair.ends.values())
+
+
+def test_idle_path_is_tested_again_after_an_outage(pair: Pair) -> None:
+    pair.busy = ""
+    pair.start("a", "b")
+    pair.loses = lambda now, sender, kind: True
+    pair.run_until(20)
+    pair.loses = black_hole_from("a")
+    pair.run_until(60)
+    assert all(end.has_black_hole for end in pair.ends.values())
+
+
 def test_lost_full_size_heartbeats_report_a_lower_path_mtu(pair: Pair) -> None:
     pair.loses = lambda now, sender, kind: kind is FULL_SIZE
     pair.start("a", "b")
