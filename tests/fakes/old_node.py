@@ -44,6 +44,7 @@ class OldNode(MeshNode):
         self._membership = _OldMembership(
             *parts, self._maker, self.rejections, options["rng"], self._events.append
         )
+        self._channels._digests.offer = lambda *_: False
         self._membership.updates = _OldUpdates(*parts, options["rng"], lambda: 0.0, lambda: 0)
 
     def features(self) -> Mapping[str, str]:

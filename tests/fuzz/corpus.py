@@ -41,6 +41,7 @@ PARSERS: Final = (
     "internal_dns",
     "mdns",
     "placements",
+    "digests",
 )
 
 

@@ -24,7 +24,7 @@ def seeds() -> list[bytes]:
 
 
 def check(data: bytes) -> None:
-    registry = _registry()
+    registry = make_registry()
     is_ipv6 = bool(data and data[0] & 2)
     try:
         if is_ipv6:
@@ -47,7 +47,7 @@ def check(data: bytes) -> None:
     registry.entries()
 
 
-def _registry() -> NameRegistry:
+def make_registry() -> NameRegistry:
     registry = NameRegistry(name=_US, domain="weave.local.", directory=AllPeersKnown())
     registry.channel = NullChannel()
     registry.add("web.weave.local.", "c1", 1, _NOW)
@@ -56,7 +56,7 @@ def _registry() -> NameRegistry:
 
 def _check_known_state_cache(registry: NameRegistry, data: bytes) -> None:
     """Check that the cache of known states does not change the result of receiving a state again."""
-    plain = _registry()
+    plain = make_registry()
     plain.on_gossip(data, _NOW)
     for later in (0, 1, 800):
         plain._known_states = KnownStates()

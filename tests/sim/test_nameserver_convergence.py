@@ -3,19 +3,39 @@
 from __future__ import annotations
 
 import random
+from collections import Counter
+from collections.abc import Mapping
 
 import pytest
 
 from tests.fakes.mesh_nodes import peer_name
 from tests.fakes.names import lookup
 from tests.fakes.network import FakeNetwork, Station
+from tests.fakes.old_node import OldNode
 from tests.sim.seeds import with_seeds
 from weave_cli.router.dns.registry.registry import CHANNEL, NameRegistry
+from weave_cli.router.mesh import digests
 from weave_cli.router.mesh.node import MeshNode
+from weave_cli.router.wire.messages import Tag, decode_gossip, decode_unicast
 
 pytestmark = pytest.mark.sim
 
 _COUNT = 10
+
+
+class NodeWithoutDigests(MeshNode):
+    """Neither accepts nor sends digests, like the routers of 0.11.0."""
+
+    def __init__(self, **options) -> None:
+        super().__init__(**options)
+        del self._channels._gossipers[digests.CHANNEL]
+        self._channels._digests.offer = lambda *_: False
+
+    def features(self) -> Mapping[str, str]:
+        return {key: value for key, value in super().features().items() if key != digests.DIGESTS_FEATURE}
+
+
+_MESHES = {"ours": (MeshNode,), "mixed": (MeshNode, MeshNode, NodeWithoutDigests, MeshNode, OldNode)}
 
 
 class NamedNetwork(FakeNetwork):
@@ -25,6 +45,13 @@ class NamedNetwork(FakeNetwork):
         super().__init__(seed, discovery=discovery)
         self.registries: dict[int, NameRegistry] = {}
         self._nodes: dict[int, MeshNode] = {}
+        #: The bytes of gossip and unicasts, by sender and channel.
+        self.sent: Counter[tuple[int, str]] = Counter()
+
+    def on_message(self, station: Station, tag: int, payload: bytes) -> None:
+        if tag != Tag.BROADCAST:
+            decode = decode_unicast if tag == Tag.UNICAST else decode_gossip
+            self.sent[station.number, decode(payload).channel] += len(payload)
 
     def drain(self, station: Station) -> None:
         if self._nodes.get(station.number) is not station.node:
@@ -69,9 +96,10 @@ class NamedNetwork(FakeNetwork):
         return all(table == tables[0] for table in tables)
 
 
-def mesh(seed: int, *, discovery: bool = True) -> NamedNetwork:
+def mesh(seed: int, *, discovery: bool = True, kind: str = "ours") -> NamedNetwork:
     """Ten stations: with discovery a full mesh, else a ring."""
     network = NamedNetwork(seed, discovery=discovery)
+    network.make_node = lambda number, **options: _MESHES[kind][number % len(_MESHES[kind])](**options)
     network.add(_COUNT)
     for number in range(2, _COUNT + 1):
         network.connect(number, number - 1)
@@ -107,9 +135,50 @@ def test_name_added_before_the_mesh_knows_its_peer_propagates_soon() -> None:
         assert all(network.owners_of(f"early{step}", number) == {newcomer} for number in network.stations)
 
 
+@pytest.mark.parametrize("kind", _MESHES)
+@with_seeds(range(30, 36), usual=1)
+def test_periodic_gossip_repairs_lost_broadcasts_in_one_round(seed: int, kind: str) -> None:
+    network = mesh(seed, discovery=False, kind=kind)
+    rng = random.Random(seed)
+    for registry in network.registries.values():
+        registry.channel.broadcast = lambda data: None
+    for step in range(8):
+        for number in rng.sample(sorted(network.stations), 3):
+            (network.withdraw if step % 3 == 2 else network.announce)(number, f"web{rng.randrange(2)}")
+        network.advance(31)  # the origin's next round; its neighbours relay what is new at once
+        assert network.agrees()
+    assert network.registries[1].entries()
+
+
+def test_idle_gossip_does_not_grow_with_the_names() -> None:
+    def count_bytes(names: int) -> int:
+        network = mesh(1, discovery=False)
+        for index in range(names):
+            network.announce(1 + index % _COUNT, f"web{index}")
+        network.advance(5)
+        network.sent.clear()
+        network.advance(90)
+        assert not any(channel == CHANNEL for _, channel in network.sent)
+        return network.sent.total()
+
+    assert count_bytes(100) == count_bytes(1)
+
+
+def test_only_routers_that_accept_digests_get_them() -> None:
+    network = mesh(2, discovery=False, kind="mixed")
+    network.announce(1, "web")
+    network.advance(5)
+    network.sent.clear()
+    network.advance(30)
+    assert {number for number, channel in network.sent if channel == digests.CHANNEL} >= {1, 5, 6, 10}
+    # Both neighbours of station 3 are older routers.
+    assert network.sent[3, CHANNEL] and not network.sent[3, digests.CHANNEL]
+
+
+@pytest.mark.parametrize("kind", _MESHES)
 @with_seeds(range(5, 9), usual=1)
-def test_partitions_diverge_and_converge_after_healing(seed: int) -> None:
-    network = mesh(seed)
+def test_partitions_diverge_and_converge_after_healing(seed: int, kind: str) -> None:
+    network = mesh(seed, kind=kind)
     for number in network.stations:
         network.announce(number, "web")
     network.advance(2)
@@ -188,9 +257,10 @@ def test_restarted_router_loses_its_old_names_and_can_have_new_ones_at_once(seed
     assert all(network.owners_of("lost", observer) == set() for observer in network.stations)
 
 
+@pytest.mark.parametrize("kind", _MESHES)
 @with_seeds(range(13, 16), usual=1)
-def test_random_changes_restarts_and_partitions_converge(seed: int) -> None:
-    network = mesh(seed)
+def test_random_changes_restarts_and_partitions_converge(seed: int, kind: str) -> None:
+    network = mesh(seed, kind=kind)
     rng = random.Random(seed)
     wanted: dict[int, set[str]] = {number: set() for number in network.stations}
     for _ in range(60):

@@ -12,6 +12,7 @@ from collections.abc import Callable, Container, Iterable
 
 from weave_cli.base.errors import LocalProtocolError
 from weave_cli.base.peer_names import PeerName, format_peer_name
+from weave_cli.router.mesh import digests
 from weave_cli.router.mesh.gossip import GossipData, Gossiper
 from weave_cli.router.mesh.local_peer import LocalConnection, LocalPeer
 from weave_cli.router.mesh.routes import Routes
@@ -43,6 +44,8 @@ class Channels:
         self._rng = rng
         self._gossipers: dict[str, Gossiper] = {}
         self._seen = _RelayHistory()
+        self._digests = digests.DigestExchange(local_peer, self._gossipers)
+        self.open(digests.CHANNEL, self._digests)
 
     def open(self, name: str, gossiper: Gossiper) -> None:
         """Register `gossiper` for a channel's messages, and give it the Channel to send with."""
@@ -92,9 +95,11 @@ class Channels:
                 connection.outbox.add_gossip(name, state)
 
     def gossip_complete_states(self, now: float) -> None:
-        """Send the periodic gossip of every channel to a few neighbours."""
+        """Send the periodic gossip of every channel, or its digest, to a few neighbours."""
         for name, gossiper in self._gossipers.items():
             for connection in self.few_neighbours():
+                if self._digests.offer(connection, name, now):
+                    continue
                 if (state := gossiper.periodic_state(connection.remote, now)) is not None:
                     connection.outbox.add_gossip(name, state)
 

@@ -90,6 +90,14 @@ class Gossiper:
         """Return the periodic gossip for this neighbour."""
         return self.complete_state(now)
 
+    def make_digest(self, now: float) -> bytes | None:
+        """Return a digest that may be sent in place of the periodic gossip, if that can be large."""
+        return None
+
+    def knows_digest(self, digest: bytes, now: float) -> bool:
+        """Whether the gossip that has this digest is certain to change nothing here."""
+        return False
+
 
 class PeerDirectory(Protocol):
     """The peers that are currently in the mesh."""

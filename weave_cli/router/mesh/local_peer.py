@@ -30,6 +30,9 @@ class LocalConnection:
     sends_to_all: bool = False
     #: Whether the remote can give up its ring when two meshes merge.
     can_merge: bool = False
+    #: Whether the remote accepts digests, and the channels whose gossip it may request after one.
+    accepts_digests: bool = False
+    offered_channels: set[str] = field(default_factory=set)
     #: Unix time since which the remote has had its name at its address; None if not reported.
     name_since: int | None = None
     #: The remote's listening address in the other address family; empty if not reported.

@@ -30,6 +30,7 @@ from weave_cli.router.mesh.channels import GOSSIP_INTERVAL_S, Channels
 from weave_cli.router.mesh.dialling.candidates import FOREIGN_ROUTER, Candidates, MemberAddresses
 from weave_cli.router.mesh.dialling.connection_maker import ConnectionMaker
 from weave_cli.router.mesh.dialling.schedule import DirectTarget, TargetStatus
+from weave_cli.router.mesh.digests import DIGESTS_FEATURE
 from weave_cli.router.mesh.events import CloseConnection, DataPending, Dial, MeshEvent
 from weave_cli.router.mesh.gossip import Gossiper
 from weave_cli.router.mesh.local_peer import LocalConnection, LocalPeer
@@ -118,7 +119,8 @@ class MeshNode:
 
     def features(self) -> Mapping[str, str]:
         """Features to announce (docs/protocol/mesh.md#features)."""
-        return {**topology_features(len(self._local_peer.peer.links)), MERGING_FEATURE: "true"}
+        link_count = len(self._local_peer.peer.links)
+        return {**topology_features(link_count), MERGING_FEATURE: "true", DIGESTS_FEATURE: "true"}
 
     def connection_features(self, dialled: str | None, now: float) -> Mapping[str, str]:
         """Additional features for one connection; `dialled` is its address if it is outbound."""
@@ -185,6 +187,7 @@ class MeshNode:
             outbox=Outbox(self._local_peer.name, lambda: self._events.append(DataPending(conn_id))),
             sends_to_all=sends_to_all(features.extra),
             can_merge=features.extra.get(MERGING_FEATURE) == "true",
+            accepts_digests=features.extra.get(DIGESTS_FEATURE) == "true",
             name_since=read_since(features.extra),
             other_address=features.extra.get(OTHER_ADDRESS_FEATURE, ""),
             source_address=features.extra.get(SOURCE_ADDRESS_FEATURE, ""),

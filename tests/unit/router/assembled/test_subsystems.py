@@ -8,7 +8,7 @@ from tests.unit.router.assembled.test_placements import place
 async def test_channels_are_opened_in_a_fixed_order(mesh):
     (host,) = await mesh.launch(1, is_encrypted=True)
     assert list(host.router._context.node._channels._gossipers) == [
-        *("topology", "rejections", "witness", "members", "name-conflicts"),
+        *("digests", "topology", "rejections", "witness", "members", "name-conflicts"),
         *("merging", "IPallocation", "leases", "founding"),
         *("nameserver", "nameserver6", "containers", "discovery"),
         *("ipv6", "mtu", "network-hosts", "networks", "mac-withdrawals", "placements"),
@@ -20,7 +20,7 @@ async def test_router_only_relays_the_channels_of_subsystems_that_are_off(mesh):
     (host,) = mesh.add_hosts(1)
     await host.start("--no-dns", "--ipalloc-range=")
     assert list(host.router._context.node._channels._gossipers) == [
-        *("topology", "rejections", "witness", "name-conflicts"),
+        *("digests", "topology", "rejections", "witness", "name-conflicts"),
         *("ipv6", "mtu", "network-hosts", "networks", "mac-withdrawals", "placements"),
         *("weave-inquiry", "whereabouts"),
     ]

@@ -230,4 +230,4 @@ def reject_name() -> bool:
 def test_feature_name_and_value_are_those_of_the_protocol() -> None:
     # docs/protocol/mesh.md#features: released routers look for exactly these.
     assert topology_features() == {"TopologyNews": "all"}
-    assert make_node(PeerName(1)).features() == {"TopologyNews": "all", "Merging": "true"}
+    assert make_node(PeerName(1)).features() == {"TopologyNews": "all", "Merging": "true", "Digests": "true"}

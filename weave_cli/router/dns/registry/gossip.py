@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Any, Final, Self
+from typing import Any, Final, NamedTuple, Self
 
 from weave_cli.base.clock import ToUnix, same_time
 from weave_cli.base.errors import RemoteProtocolError
@@ -20,12 +20,13 @@ from weave_cli.router.dns.registry.entries import (
 from weave_cli.router.mesh.gossip import GossipData
 from weave_cli.router.wire.gob_decode import decode_stream, read_uint, skip_definitions
 from weave_cli.router.wire.gob_encode import encode_int, encode_stream
-from weave_cli.router.wire.gob_types import INT, STRING, UINT, SliceOf, StructOf
+from weave_cli.router.wire.gob_types import BYTES, INT, STRING, UINT, SliceOf, StructOf
 
 #: Target size of a message. Routers accept at most 10 MiB, and a long message delays heartbeats.
 _PART_BYTES: Final = 4 * 1024 * 1024
 #: Upper bound for the size of an entry without its strings.
 _ENTRY_BYTES: Final = 64
+_HASH_BYTES: Final = 32
 
 
 class NameGossip(GossipData):
@@ -44,6 +45,7 @@ class NameGossip(GossipData):
         self._encoded: tuple[int, bytes] | None = None
         #: Empty if everything fits in one message.
         self._parts: Sequence[Self] | None = None
+        self._hashes: tuple[bytes, ...] = ()
 
     def merge(self, other: Self) -> Self:
         """Merge two messages, keeping the newest state of each entry and the later timestamp."""
@@ -66,6 +68,13 @@ class NameGossip(GossipData):
             restamped = None if self._encoded is None else restamp_message(self._encoded[1], timestamp)
             self._encoded = (timestamp, restamped or self._encode(timestamp))
         return self._encoded[1]
+
+    def list_hashes(self, now: float) -> tuple[bytes, ...]:
+        """The hash of each of its messages; empty if one has none."""
+        if not self._hashes:
+            hashed = [hash_message(part.encode(now)) for part in self.split()]
+            self._hashes = tuple(message.hash for message in hashed if message) if all(hashed) else ()
+        return self._hashes
 
     def _encode(self, timestamp: int) -> bytes:
         return encode_message(timestamp, without_case_duplicates(self.entries.values()))
@@ -133,16 +142,34 @@ def decode_message(data: bytes, *, ipv6: bool = False) -> tuple[int, Sequence[Na
     return message["Timestamp"], [_entry_of(fields) for fields in message["Entries"]]
 
 
-def split_message(data: bytes) -> tuple[int, bytes] | None:
-    """Return the sender's Unix time and all other bytes; None if the encoding is not the usual one.
+class HashedMessage(NamedTuple):
+    """The sender's Unix time, and the hash of all other bytes. Equal hashes mean equal entries."""
 
-    Two messages whose other bytes are equal have the same entries.
-    """
+    timestamp: int
+    hash: bytes
+
+
+def hash_message(data: bytes) -> HashedMessage | None:
+    """Return None if the encoding is not the usual one."""
     span = _find_timestamp(data)
     if span is None:
         return None
     number, _ = read_uint(data, span.start)
-    return number >> 1, data[: span.start] + data[span.stop :]
+    others = data[: span.start] + data[span.stop :]
+    return HashedMessage(number >> 1, hashlib.sha256(others).digest())  # FIPS mode refuses BLAKE2
+
+
+def encode_digest(timestamp: int, hashes: Sequence[bytes]) -> bytes:
+    """Encode the digest of a complete state. It has the time, so that receivers can still compare clocks."""
+    return encode_stream((INT, timestamp), (BYTES, b"".join(hashes)))
+
+
+def decode_digest(data: bytes) -> tuple[int, list[bytes]]:
+    """Return the sender's Unix time and the hashes of its messages. Raises RemoteProtocolError."""
+    timestamp, joined = decode_stream(data, INT, BYTES)
+    if not joined or len(joined) % _HASH_BYTES:
+        raise RemoteProtocolError(f"digest of names with {len(joined)} bytes of hashes")
+    return timestamp, [joined[at : at + _HASH_BYTES] for at in range(0, len(joined), _HASH_BYTES)]
 
 
 def restamp_message(data: bytes, timestamp: int) -> bytes | None:
@@ -180,13 +207,13 @@ def _entry_of(fields: dict[str, Any]) -> NameEntry:
     )
 
 
-#: The number of cached digests, and the size in bytes from which a state is worth caching.
+#: The number of cached hashes, and the size in bytes from which a state is worth caching.
 _MAX_KNOWN_STATES: Final = 64
 MIN_KNOWN_STATE_BYTES: Final = 256
 
 
 class KnownStates:
-    """Digests of neighbours' complete states that had nothing new, with the registry's generation.
+    """Hashes of neighbours' complete states that had nothing new, with the registry's generation.
 
     Decoding ten thousand names takes a hundred times as long as hashing them.
     """
@@ -194,18 +221,14 @@ class KnownStates:
     def __init__(self) -> None:
         self._generations: dict[bytes, int] = {}
 
-    def has(self, state: bytes, generation: int) -> bool:
-        return self._generations.get(_digest(state)) == generation
+    def has(self, state_hash: bytes, generation: int) -> bool:
+        return self._generations.get(state_hash) == generation
 
-    def add(self, state: bytes, generation: int) -> None:
+    def add(self, state_hash: bytes, generation: int) -> None:
         """Record that this state has nothing new until the generation changes."""
-        self._generations = {digest: seen for digest, seen in self._generations.items() if seen == generation}
+        self._generations = {known: seen for known, seen in self._generations.items() if seen == generation}
         if len(self._generations) < _MAX_KNOWN_STATES:
-            self._generations[_digest(state)] = generation
-
-
-def _digest(state: bytes) -> bytes:
-    return hashlib.sha256(state).digest()  # FIPS mode refuses BLAKE2
+            self._generations[state_hash] = generation
 
 
 #: How long to hold the names of unknown peers, and those of peers that left.

@@ -38,8 +38,10 @@ from weave_cli.router.dns.registry.gossip import (
     KnownStates,
     NameGossip,
     PendingEntries,
+    decode_digest,
     decode_message,
-    split_message,
+    encode_digest,
+    hash_message,
 )
 from weave_cli.router.dns.registry.table import LocalNames, SharedNames
 from weave_cli.router.mesh.gossip import Gossiper, PeerDirectory
@@ -257,13 +259,13 @@ class NameRegistry(Gossiper):
 
     def on_gossip(self, data: bytes, now: float, *, ipv6: bool = False) -> NameGossip | None:
         """Apply a neighbour's state, and relay only what was new."""
-        split = split_message(data) if len(data) >= MIN_KNOWN_STATE_BYTES else None
-        if split is not None and self._known_states.has(split[1], self.generation):
-            _check_clock(split[0], self._to_unix(now))
+        hashed = hash_message(data) if len(data) >= MIN_KNOWN_STATE_BYTES else None
+        if hashed is not None and self._known_states.has(hashed.hash, self.generation):
+            _check_clock(hashed.timestamp, self._to_unix(now))
             return None
         received = self._receive(data, now, ipv6=ipv6)
-        if split is not None and not received.has_pending:
-            self._known_states.add(split[1], self.generation)
+        if hashed is not None and not received.has_pending:
+            self._known_states.add(hashed.hash, self.generation)
         return NameGossip(received.new_entries, to_unix=self._to_unix) if received.new_entries else None
 
     def complete_state(self, now: float, *, ipv6: bool = False) -> NameGossip | None:
@@ -273,6 +275,21 @@ class NameRegistry(Gossiper):
             entries = split_families(self._shared.entries.values())[ipv6]
             state = self._states[ipv6] = (self.generation, NameGossip(entries, to_unix=self._to_unix))
         return state[1] if state[1].entries else None
+
+    def make_digest(self, now: float, *, ipv6: bool = False) -> bytes | None:
+        hashes = self._list_hashes(now, ipv6=ipv6)
+        return encode_digest(int(self._to_unix(now)), hashes) if hashes else None
+
+    def knows_digest(self, digest: bytes, now: float, *, ipv6: bool = False) -> bool:
+        """Whether the state equals ours, or was received before. Tombstones expire at different times."""
+        timestamp, hashes = decode_digest(digest)
+        _check_clock(timestamp, self._to_unix(now))
+        ours = self._list_hashes(now, ipv6=ipv6)
+        return all(part in ours or self._known_states.has(part, self.generation) for part in hashes)
+
+    def _list_hashes(self, now: float, *, ipv6: bool) -> tuple[bytes, ...]:
+        state = self.complete_state(now, ipv6=ipv6)
+        return () if state is None else state.list_hashes(now)
 
     # Topology and time
 
@@ -435,6 +452,12 @@ class _Ipv6Gossiper(Gossiper):
 
     def complete_state(self, now: float) -> NameGossip | None:
         return self._registry.complete_state(now, ipv6=True)
+
+    def make_digest(self, now: float) -> bytes | None:
+        return self._registry.make_digest(now, ipv6=True)
+
+    def knows_digest(self, digest: bytes, now: float) -> bool:
+        return self._registry.knows_digest(digest, now, ipv6=True)
 
 
 def _check_clock(timestamp: int, unix_time: float) -> None:

@@ -15,8 +15,8 @@ from weave_cli.router.dns.registry.gossip import (
     NameGossip,
     decode_message,
     encode_message,
+    hash_message,
     restamp_message,
-    split_message,
 )
 from weave_cli.router.mesh.outbox import Outbox
 from weave_cli.router.wire.frames import MAX_MESSAGE
@@ -105,9 +105,9 @@ def test_restamping_changes_only_the_timestamp(entries: list[NameEntry], timesta
     gossip = NameGossip(unique)
     assert decode_message(gossip.encode(timestamp))[0] == timestamp
     assert gossip.encode(later) == NameGossip(unique).encode(later)
-    parts = split_message(message)
+    hashed = hash_message(message)
     # Gob omits a zero timestamp.
-    assert timestamp == 0 or (parts is not None and parts[0] == timestamp)
+    assert timestamp == 0 or (hashed is not None and hashed.timestamp == timestamp)
 
 
 def test_merge_does_not_change_its_operands() -> None:

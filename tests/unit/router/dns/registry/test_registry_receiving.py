@@ -24,13 +24,15 @@ from weave_cli.router.dns.registry.entries import NameEntry, storage_order
 from weave_cli.router.dns.registry.gossip import (
     PENDING_AFTER_LEAVING_S,
     PENDING_S,
+    NameGossip,
     decode_message,
+    encode_digest,
     encode_message,
 )
 
 
 def many(origin: PeerName = OTHER, count: int = 20) -> list[NameEntry]:
-    """Entries of one peer, large enough in total for KnownStates to cache their digest."""
+    """Entries of one peer, large enough in total for KnownStates to cache their hash."""
     return [entry(f"service-{n}", origin=origin, container=f"{n:064x}", address=n) for n in range(count)]
 
 
@@ -47,6 +49,36 @@ def test_clock_is_checked_for_a_known_state(harness: RegistryHarness) -> None:
     harness.gossip(*many())
     with pytest.raises(RemoteProtocolError, match=r"^host clock skew of -901s exceeds 900s limit$"):
         harness.registry.on_gossip(encode_message(int(NOW), many()), NOW + 901)
+
+
+def digest_of(entries: list[NameEntry]) -> bytes:
+    return encode_digest(int(NOW), NameGossip(entries).list_hashes(NOW))
+
+
+def test_digest_of_an_equal_state_is_known_within_the_clock_limit(
+    harness: RegistryHarness,
+) -> None:
+    registry = harness.registry
+    assert registry.make_digest(NOW) is None and not registry.knows_digest(digest_of(many()), NOW)
+    for part in (many()[10:], many()[:10]):
+        registry.on_broadcast(OTHER, encode_message(int(NOW), part), NOW)
+    assert registry.make_digest(NOW) == digest_of(many())
+    assert registry.knows_digest(digest_of(many()), NOW + 900)
+    assert not registry.knows_digest(digest_of([many()[0].tombstoned(NOW), *many()[1:]]), NOW)
+    assert not registry.ipv6.knows_digest(digest_of(many()), NOW)
+    with pytest.raises(RemoteProtocolError, match="clock skew of -901s"):
+        registry.knows_digest(digest_of(many()), NOW + 901)
+
+
+def test_digest_of_another_state_is_known_only_while_that_has_nothing_new(harness: RegistryHarness) -> None:
+    swept = [*many(), entry("gone", origin=OTHER, container="c9", address=99).tombstoned(NOW - 7200)]
+    for entries in (swept, many(UNKNOWN)):
+        assert not harness.registry.knows_digest(digest_of(entries), NOW)
+        harness.gossip(*entries)
+    assert harness.registry.knows_digest(digest_of(swept), NOW)
+    assert not harness.registry.knows_digest(digest_of(many(UNKNOWN)), NOW)
+    harness.registry.peers_forgotten([OTHER], NOW)
+    assert not harness.registry.knows_digest(digest_of(swept), NOW)
 
 
 def test_entries_of_an_unknown_peer_are_accepted_once_it_is_known(harness: RegistryHarness) -> None:
