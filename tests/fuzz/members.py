@@ -7,11 +7,11 @@ from unittest.mock import Mock
 
 from weave_cli.base.errors import RemoteProtocolError
 from weave_cli.base.peer_names import PeerName
+from weave_cli.diagnosis.members import describe_joining
 from weave_cli.net.host_keys import HostKey
 from weave_cli.router.members.channel import Update, decode_update
 from weave_cli.router.members.listing import list_members
 from weave_cli.router.members.roster import RETENTION_S, Roster
-from weave_cli.router_api.report.mesh import describe_joining
 
 _OURS, _THEIRS = HostKey(bytes(32)), HostKey(b"\1" * 32)
 _DIRECTORY = Mock(is_known=bool)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.sim.shared_networks import Host, Mesh
-from weave_cli.router_api.report.address_conflicts import list_yielding
+from weave_cli.diagnosis.address_conflicts import list_yielding
 
 pytestmark = pytest.mark.sim
 

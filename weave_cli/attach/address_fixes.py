@@ -7,12 +7,13 @@ from typing import Final
 
 from weave_cli.base.fixes import Fix, Safe, decide, paste
 from weave_cli.diagnosis.address_use import AddressSource, UsedAddress
+from weave_cli.diagnosis.networks import describe_cost, format_change
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.restarts.restart_advice import advise_on_change, advise_on_restart
 from weave_cli.net.addresses import Cidr, parse_cidr
 from weave_cli.router_api.network_copies import CopyState
 from weave_cli.router_api.report.ipam import Ipam
-from weave_cli.router_api.report.networks import NetworkProblem, describe_cost, format_change
+from weave_cli.router_api.report.networks import NetworkProblem
 
 _OUTDATED: Final = (CopyState.CONFLICT, CopyState.BLOCKED, CopyState.ORPHANED)
 

@@ -20,7 +20,8 @@ from weave_cli.diagnosis.connections import (
     find_refusal,
     is_needed,
 )
-from weave_cli.router_api.report.ipam import Lease, find_lease, format_removal, list_owners
+from weave_cli.diagnosis.owners import format_removal
+from weave_cli.router_api.report.ipam import Lease, find_lease, list_owners
 from weave_cli.router_api.report.mesh import LocalConnection, Router
 from weave_cli.router_api.report.reports import Report
 

@@ -25,9 +25,10 @@ from weave_cli.diagnosis.advice import (
 from weave_cli.diagnosis.connections import find_failure, find_slowdown
 from weave_cli.diagnosis.decisions import advise_on_admission, advise_on_lost_host, advise_on_new_address
 from weave_cli.diagnosis.host_evidence import Evidence, collect_evidence
+from weave_cli.diagnosis.mtu import find_larger_containers, is_at_minimum
+from weave_cli.diagnosis.owners import describe_removal
 from weave_cli.diagnosis.reinstalled_hosts import advise_on_replaced
 from weave_cli.diagnosis.slow_paths import explain_missing_wireguard, explain_relay, explain_sleeve, find_nat
-from weave_cli.router_api.report.ipam import describe_removal
 from weave_cli.router_api.report.mesh import (
     ROUND_TRIP,
     FallbackCode,
@@ -35,7 +36,6 @@ from weave_cli.router_api.report.mesh import (
     OverlayFallback,
     Router,
 )
-from weave_cli.router_api.report.mtu import find_larger_containers, is_at_minimum
 from weave_cli.router_api.report.reports import Report
 
 #: After this time a host counts as gone. Until then it may be restarting or under maintenance, and taking

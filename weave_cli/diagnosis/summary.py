@@ -10,20 +10,23 @@ from typing import Final, NamedTuple
 from weave_cli.base.daemon_changes import CHANGE_IN_PROGRESS
 from weave_cli.base.fixes import Message, Safe, paste
 from weave_cli.base.plurals import abbreviate
+from weave_cli.diagnosis.address_conflicts import describe_duplicate_with_fix, describe_overlap_with_fix
+from weave_cli.diagnosis.allocation import describe_pause
+from weave_cli.diagnosis.daemons import (
+    describe_conflict,
+    describe_missing_address,
+    describe_storage,
+    describe_waiting,
+)
+from weave_cli.diagnosis.devices import describe_device_problems
+from weave_cli.diagnosis.egress import describe_egress_fault
+from weave_cli.diagnosis.exposures import describe_exposure
 from weave_cli.diagnosis.host_states import Host, HostCondition, list_hosts
+from weave_cli.diagnosis.mtu import find_larger_containers
 from weave_cli.diagnosis.placements import list_placement_problems
 from weave_cli.net.join_advice import describe_revocation
-from weave_cli.router_api.report.address_conflicts import (
-    describe_duplicate_with_fix,
-    describe_overlap_with_fix,
-)
-from weave_cli.router_api.report.devices import describe_device_problems
-from weave_cli.router_api.report.exposures import describe_exposure
-from weave_cli.router_api.report.ipam import Ipam, RingState, describe_pause, find_ring_state
-from weave_cli.router_api.report.mesh import describe_conflict, describe_missing_address
-from weave_cli.router_api.report.mtu import find_larger_containers
-from weave_cli.router_api.report.plugin_problems import describe_egress_fault, describe_waiting
-from weave_cli.router_api.report.reports import Report, describe_storage
+from weave_cli.router_api.report.ipam import Ipam, RingState, find_ring_state
+from weave_cli.router_api.report.reports import Report
 
 _MAX_DUPLICATES: Final = 10
 _MAX_NOTES: Final = 4

@@ -16,9 +16,10 @@ from weave_cli.deploy.config import flags
 from weave_cli.deploy.config.host_config import read_config
 from weave_cli.deploy.state_files import backup_path, find_state_directory
 from weave_cli.diagnosis.host_states import list_hosts
+from weave_cli.diagnosis.owners import identify_owner
 from weave_cli.host.system.own_addresses import is_own_address
 from weave_cli.lifecycle.session import Session
-from weave_cli.router_api.report.ipam import Owner, find_lease, identify_owner, list_owners
+from weave_cli.router_api.report.ipam import Owner, find_lease, list_owners
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.sync import RESPONSE_TIMEOUT_S, STATUS_TIMEOUT_S, RouterClient
 from weave_cli.store.stopped_router import find_first_addresses

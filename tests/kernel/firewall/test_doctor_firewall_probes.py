@@ -16,8 +16,8 @@ from tests.lab.helpers.firewalls import find_nft
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.doctor.checks.firewall import check_firewall
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Finding, Verdict
 from weave_cli.cli.doctor.firewall_facts import read_firewall
+from weave_cli.diagnosis.findings import Finding, Verdict
 from weave_cli.host.firewall.facts import FirewallFacts
 from weave_cli.host.firewall.own_rules import ensure_rules
 

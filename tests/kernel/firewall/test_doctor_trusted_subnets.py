@@ -9,8 +9,8 @@ from tests.kernel.harness.namespaces import Host, Underlay, call_in
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.doctor.checks.firewall import check_firewall
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Verdict
 from weave_cli.cli.doctor.firewall_facts import read_firewall
+from weave_cli.diagnosis.findings import Verdict
 from weave_cli.host.firewall.facts import FirewallFacts
 from weave_cli.host.firewall.own_rules import ensure_rules
 from weave_cli.net.addresses import parse_trusted_subnets

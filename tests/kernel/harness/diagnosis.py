@@ -9,8 +9,8 @@ from tests.kernel.harness.passwords import logs_of
 from tests.kernel.harness.programs import eventually
 from tests.kernel.harness.routers import Router
 from weave_cli.cli.doctor.checks.connections import check_absent_hosts, check_connections, check_relayed_hosts
-from weave_cli.cli.doctor.findings import Finding, Verdict
 from weave_cli.cli.status.host_table import draw_hosts
+from weave_cli.diagnosis.findings import Finding, Verdict
 from weave_cli.router.http.status_page import make_overview
 from weave_cli.router_api.report.reports import Report
 

@@ -23,8 +23,8 @@ from tests.kernel.harness.routers import wait_for_overlays
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.doctor.checks.firewall import check_firewall
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Verdict
 from weave_cli.cli.doctor.firewall_facts import read_firewall
+from weave_cli.diagnosis.findings import Verdict
 from weave_cli.host.firewall import conntrack
 from weave_cli.host.firewall.facts import FirewallFacts
 from weave_cli.host.firewall.own_rules import ensure_rules_without_router

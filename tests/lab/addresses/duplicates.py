@@ -16,7 +16,7 @@ from tests.lab.harness.hosts import LabHost
 from tests.lab.helpers.checks import until
 from tests.lab.helpers.operations import report
 from tests.placements import Placement, PlacementHistory
-from weave_cli.router_api.report.address_conflicts import list_yielding
+from weave_cli.diagnosis.address_conflicts import list_yielding
 
 _REPORT_S: Final = 90.0
 

@@ -17,8 +17,8 @@ from tests.lab.helpers.operations import start
 from tests.lab.networks.shared import problems
 from weave_cli.base.constants import BRIDGE_VETH_PREFIX, TUNNEL_DEVICE
 from weave_cli.base.docker_service import RESTART_COST, STOP_EFFECT
+from weave_cli.diagnosis.address_conflicts import advise_on_overlap
 from weave_cli.diagnosis.advice import advise_on_refused_change
-from weave_cli.router_api.report.address_conflicts import advise_on_overlap
 
 _ADDRESS = "docker inspect -f '{{.NetworkSettings.Networks.weave.IPAddress}}' scratch"
 _PRINT_DEVICE_HINTS = """

@@ -15,8 +15,8 @@ from tests.fakes.router_http import CannedRouterApi, serving
 from weave_cli.attach import address_use
 from weave_cli.attach.address_fixes import advise_on_replacement
 from weave_cli.cli.doctor.checks.containers import check_addresses
-from weave_cli.cli.doctor.findings import Verdict
 from weave_cli.diagnosis.address_use import AddressSource, UsedAddress, find_shared, find_unrecorded
+from weave_cli.diagnosis.findings import Verdict
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.net.network_definition import Definition
 from weave_cli.router_api.allocation_pause import is_allocation_paused, pause_allocation

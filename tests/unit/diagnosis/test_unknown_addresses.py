@@ -7,10 +7,10 @@ import pytest
 from tests.fakes.mesh_reports import NO_RESPONSE, WRONG_PASSWORD, absent_host_report, mesh_report, name_of
 from weave_cli.base.connection_failures import Failure
 from weave_cli.cli.doctor.checks.connections import check_absent_hosts, check_connections
-from weave_cli.cli.doctor.findings import Verdict
 from weave_cli.cli.status.host_table import draw_connections, draw_hosts
 from weave_cli.cli.status.topology import read_topology
 from weave_cli.cli.status.topology_text import draw_topology
+from weave_cli.diagnosis.findings import Verdict
 from weave_cli.diagnosis.host_states import GONE_AFTER_S, HostCondition, list_hosts
 from weave_cli.diagnosis.summary import reach_verdict
 from weave_cli.router_api.report.reports import Report

@@ -14,7 +14,7 @@ import pytest
 from tests.unit.formats.format import NETWORKS, empty_host
 from tests.unit.formats.record import FORMATS
 from tests.vectors.load import load
-from weave_cli.cli.doctor.findings import Verdict
+from weave_cli.diagnosis.findings import Verdict
 from weave_cli.diagnosis.host_states import HostCondition
 from weave_cli.net.network_definition import fingerprint
 from weave_cli.router.datapath.overlay.interface import VxlanMode

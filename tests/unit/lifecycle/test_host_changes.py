@@ -17,12 +17,12 @@ from weave_cli.base.errors import WeaveError
 from weave_cli.base.host_files import on_host
 from weave_cli.cli.doctor.checks.host_changes import check_host_changes
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Verdict
 from weave_cli.deploy.config.host_config import CONFIG_FILE, config_path, read_config
 from weave_cli.deploy.config.lost_options import find_config
 from weave_cli.deploy.observation import find_component
 from weave_cli.deploy.state_files import has_state
 from weave_cli.deploy.systemd.service_units import DROP_IN, SERVICE_STATE
+from weave_cli.diagnosis.findings import Verdict
 from weave_cli.host.system.systemd import UNITS
 from weave_cli.lifecycle import host_setup
 

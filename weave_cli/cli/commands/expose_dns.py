@@ -9,16 +9,12 @@ from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import HostError, RouterError
 from weave_cli.base.host_files import on_host
 from weave_cli.base.reporter import Reporter
+from weave_cli.diagnosis.exposures import DNSMASQ_BINDING, DNSMASQ_FILE, list_dnsmasq_lines
 from weave_cli.host.system.name_service import read_name_service
 from weave_cli.host.system.resolved import LinkDns, has_run, open_resolved
 from weave_cli.local.host_dns import list_link_dns, update_resolved
 from weave_cli.router_api.exposures import list_exposures
-from weave_cli.router_api.report.exposures import (
-    DNSMASQ_BINDING,
-    DNSMASQ_FILE,
-    ExposureStatus,
-    list_dnsmasq_lines,
-)
+from weave_cli.router_api.report.exposures import ExposureStatus
 from weave_cli.router_api.sync import RouterClient
 
 

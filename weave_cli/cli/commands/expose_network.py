@@ -17,11 +17,12 @@ from weave_cli.cli.commands.expose_dns import explain_names, updating_resolved
 from weave_cli.cli.doctor.checks.exposure_routing import check_admitted_hosts, check_exposed_routes
 from weave_cli.cli.doctor.peer_facts import read_peers
 from weave_cli.deploy.systemd.boot_guard import plan_boot_guard_removal
+from weave_cli.diagnosis.exposures import list_no_longer_admitted, name_network
 from weave_cli.host.system.sysctls import list_disabled_forwarding
 from weave_cli.local.router_call import call_router
 from weave_cli.net.addresses import Cidr, parse_cidr
 from weave_cli.router_api import exposures
-from weave_cli.router_api.report.exposures import ExposureStatus, list_no_longer_admitted, name_network
+from weave_cli.router_api.report.exposures import ExposureStatus
 from weave_cli.router_api.sync import RouterClient
 
 

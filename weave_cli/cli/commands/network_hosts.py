@@ -10,12 +10,13 @@ from weave_cli.base.error_codes import NoticeCode
 from weave_cli.base.errors import DockerError, RouterError, UsageError
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.framework.output_options import get_output
+from weave_cli.diagnosis.networks import describe_with_fix
 from weave_cli.local.router_call import call_router
 from weave_cli.local.status import read_report
 from weave_cli.net.only_networks import describe_unlisted
 from weave_cli.router_api.network_calls import accept_network, list_host_copies
 from weave_cli.router_api.network_copies import CopyState
-from weave_cli.router_api.report.networks import HostCopy, describe_with_fix, to_problem
+from weave_cli.router_api.report.networks import HostCopy, to_problem
 
 _POLL_S: Final = 0.3
 _LOCAL_LIMIT_S: Final = 30.0

@@ -15,13 +15,13 @@ from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
 from weave_cli.cli.doctor.connectivity.results import TargetResult
 from weave_cli.cli.doctor.connectivity.runner import run_test
-from weave_cli.cli.doctor.findings import Findings, Verdict, find_worst
 from weave_cli.cli.doctor.runner import run_checks
 from weave_cli.cli.framework.location import find_remote_host
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.framework.session import docker_session, root_session
 from weave_cli.cli.output.console import paint
 from weave_cli.cli.output.wrapping import wrap, wrap_fix
+from weave_cli.diagnosis.findings import Findings, Verdict, find_worst
 from weave_cli.local.router_call import wait_for_router
 
 _POLL_S: Final = 1.0

@@ -27,9 +27,9 @@ from weave_cli.cli.dns_default.state import read_docker_dns
 from weave_cli.cli.doctor.checks.firewall import check_firewall
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.daemon_commands import format_resume
-from weave_cli.cli.doctor.findings import Finding, Verdict
 from weave_cli.cli.doctor.firewall_state import FirewallState
 from weave_cli.diagnosis.connections import find_live_connections, is_needed, may_be_blocked
+from weave_cli.diagnosis.findings import Finding, Verdict
 from weave_cli.diagnosis.host_states import HostCondition, list_hosts
 from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.engine.connection.client import read_info

@@ -35,9 +35,9 @@ from weave_cli.cli.doctor.checks.plugin import check_plugin
 from weave_cli.cli.doctor.checks.resolvers import check_resolvers
 from weave_cli.cli.doctor.checks.unfiltered_bridges import check_unfiltered_bridges
 from weave_cli.cli.doctor.context import CheckContext, DockerRequiredError, read_context, refresh_report
-from weave_cli.cli.doctor.findings import Finding, Findings, Verdict, failure, note
 from weave_cli.cli.doctor.firewall_facts import read_firewall
 from weave_cli.cli.output.console import BUG_HINT, describe_bug, print_bug
+from weave_cli.diagnosis.findings import Finding, Findings, Verdict, failure, note
 from weave_cli.host.kernel_probe import probe_kernel
 
 #: In order of dependency: a problem in one category can cause those in later ones.

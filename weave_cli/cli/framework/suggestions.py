@@ -144,7 +144,8 @@ def other_hosts(settings: Settings) -> Iterator[Suggestion]:
 
 def unreachable_owners(settings: Settings) -> Iterator[Suggestion]:
     """Peers that own addresses, but are unreachable."""
-    from weave_cli.router_api.report.ipam import identify_owner, list_owners
+    from weave_cli.diagnosis.owners import identify_owner
+    from weave_cli.router_api.report.ipam import list_owners
 
     report = _report(settings)
     owners = list_owners(report["IPAM"], report["Router"]["Name"]) if "IPAM" in report else []
@@ -155,7 +156,7 @@ def unreachable_owners(settings: Settings) -> Iterator[Suggestion]:
 
 def other_members(settings: Settings) -> Iterator[Suggestion]:
     """The other hosts of an encrypted mesh."""
-    from weave_cli.router_api.report.mesh import describe_joining
+    from weave_cli.diagnosis.members import describe_joining
 
     router = _report(settings)["Router"]
     for member in router.get("Members", ()):

@@ -17,6 +17,7 @@ from weave_cli.base.settings import Settings, read_settings
 from weave_cli.cli.framework.output_options import get_output, print_dry_run
 from weave_cli.cli.members.sole_services import report_sole_services
 from weave_cli.cli.output.console import format_list
+from weave_cli.diagnosis.members import format_time
 from weave_cli.local.router_call import call_router
 from weave_cli.local.status import read_report
 from weave_cli.net.join_advice import TAKE_BACK
@@ -24,7 +25,6 @@ from weave_cli.net.only_networks import format_option
 from weave_cli.router_api import members
 from weave_cli.router_api.error_reasons import RequestRefusedError
 from weave_cli.router_api.members import RevocationPlan
-from weave_cli.router_api.report.mesh import format_time
 
 _HOUR_S: Final = 3600
 _RECLAIM_S: Final = 15.0

@@ -6,8 +6,9 @@ import sys
 from typing import Any
 
 from weave_cli.cli.output.console import format_list
+from weave_cli.diagnosis.members import format_time
 from weave_cli.router_api.members import describe_unencrypted
-from weave_cli.router_api.report.mesh import Member, format_time
+from weave_cli.router_api.report.mesh import Member
 from weave_cli.router_api.report.reports import Report
 
 

@@ -17,10 +17,10 @@ from weave_cli.cli.output.wrapping import wrap_prose
 from weave_cli.diagnosis.connections import LIVE_STATES, find_failure, find_peer, is_self
 from weave_cli.diagnosis.encryption import describe_encryption, describe_old_password
 from weave_cli.diagnosis.host_states import Host, HostCondition, list_hosts
+from weave_cli.diagnosis.networks import describe_with_decision, merge_problems
 from weave_cli.diagnosis.services import UNREACHABLE, describe_losses, list_services
 from weave_cli.diagnosis.summary import describe_versions, list_notes, reach_verdict
 from weave_cli.router_api.report.mesh import ROUND_TRIP, LocalConnection
-from weave_cli.router_api.report.networks import describe_with_decision, merge_problems
 from weave_cli.router_api.report.reports import Report
 
 #: Up to this many healthy hosts get a line each.

@@ -14,6 +14,7 @@ from weave_cli.cli.output.result import Data, Output
 from weave_cli.cli.status.service_table import services_as_data
 from weave_cli.diagnosis.host_states import list_hosts
 from weave_cli.diagnosis.limited_names import read_names
+from weave_cli.diagnosis.networks import ASK_DOCTOR, advise_on_problem, describe_problem, merge_problems
 from weave_cli.diagnosis.services import UNREACHABLE, assess_addresses, describe_losses, find_unreachable
 from weave_cli.diagnosis.summary import reach_verdict
 from weave_cli.local.status import DaemonStatus, read_daemon_status, read_report
@@ -23,13 +24,7 @@ from weave_cli.router_api.report.exposures import ExposureStatus
 from weave_cli.router_api.report.ipam import Ipam, find_ring_state, list_owners
 from weave_cli.router_api.report.leaks import Leaks
 from weave_cli.router_api.report.mesh import CONNECTION_STATES, Peer, PeerConnection
-from weave_cli.router_api.report.networks import (
-    ASK_DOCTOR,
-    NetworkProblem,
-    advise_on_problem,
-    describe_problem,
-    merge_problems,
-)
+from weave_cli.router_api.report.networks import NetworkProblem
 from weave_cli.router_api.report.reports import Report, Storage
 from weave_cli.router_api.responses import NoAllocatorError, NoDnsError
 from weave_cli.router_api.sync import STATUS_TIMEOUT_S

@@ -8,10 +8,10 @@ from typing import Final, Literal, NamedTuple
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_port import join_host_port, parse_host_port
+from weave_cli.diagnosis.exposures import DNSMASQ_BINDING, DNSMASQ_FILE
 from weave_cli.host.system.listeners import INVISIBLE_OWNER, find_listener, list_listeners
 from weave_cli.net.addresses import Cidr
 from weave_cli.net.overlays import choose_ports, list_kernel_ports
-from weave_cli.router_api.report.exposures import DNSMASQ_BINDING, DNSMASQ_FILE
 
 Protocol = Literal["tcp", "udp"]
 _PROTOCOLS: Final[tuple[Protocol, ...]] = ("tcp", "udp")

@@ -8,15 +8,11 @@ from collections.abc import Sequence
 from typing import Final
 
 from weave_cli.base.errors import RouterError, UsageError, describe_error
+from weave_cli.diagnosis.address_conflicts import UNIQUE_ADDRESSES_HINT
 from weave_cli.net.addresses import format_address
 from weave_cli.router_api import endpoints
 from weave_cli.router_api.aio import AsyncRouterClient
-from weave_cli.router_api.report.duplicate_addresses import (
-    IN_USE,
-    UNIQUE_ADDRESSES_HINT,
-    make_key,
-    read_users,
-)
+from weave_cli.router_api.report.duplicate_addresses import IN_USE, make_key, read_users
 
 log = logging.getLogger(__name__)
 

@@ -19,7 +19,10 @@ from weave_cli.base.fixes import Fix, split_fix
 from weave_cli.diagnosis.encryption import describe_encryption
 from weave_cli.diagnosis.host_states import Host
 from weave_cli.diagnosis.limited_names import describe_name_limit, read_names
+from weave_cli.diagnosis.members import describe_joining
 from weave_cli.diagnosis.mesh_lines import choose_lines
+from weave_cli.diagnosis.networks import advise_on_problem, describe_reason
+from weave_cli.diagnosis.outages import describe_outages
 from weave_cli.diagnosis.services import assess_addresses, describe_losses, find_unreachable
 from weave_cli.diagnosis.summary import describe_versions, list_notes, reach_verdict
 from weave_cli.net.addresses import (
@@ -33,9 +36,8 @@ from weave_cli.net.addresses import (
 from weave_cli.net.ipv6 import find_ipv4
 from weave_cli.net.network_definition import Definition
 from weave_cli.net.roles import Role
-from weave_cli.router_api.report.mesh import Member, describe_joining
-from weave_cli.router_api.report.networks import HostExposure, advise_on_problem, describe_reason
-from weave_cli.router_api.report.outages import describe_outages
+from weave_cli.router_api.report.mesh import Member
+from weave_cli.router_api.report.networks import HostExposure
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.shared_networks import NetworkEntry
 

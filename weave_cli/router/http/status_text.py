@@ -8,24 +8,20 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable
 
+from weave_cli.diagnosis.address_conflicts import describe_overlap_with_fix
+from weave_cli.diagnosis.allocation import describe_pause
+from weave_cli.diagnosis.daemons import describe_conflict, describe_missing_address, describe_storage
+from weave_cli.diagnosis.devices import describe_device_problems
 from weave_cli.diagnosis.encryption import describe_old_password
+from weave_cli.diagnosis.exposures import describe_exposure
 from weave_cli.diagnosis.limited_names import read_names
+from weave_cli.diagnosis.networks import describe_with_fix, merge_problems
 from weave_cli.diagnosis.summary import describe_versions, list_duplicate_problems
 from weave_cli.net.join_advice import describe_revocation
-from weave_cli.router_api.report.address_conflicts import describe_overlap_with_fix
-from weave_cli.router_api.report.devices import describe_device_problems
 from weave_cli.router_api.report.dns import list_live_names
-from weave_cli.router_api.report.exposures import describe_exposure
-from weave_cli.router_api.report.ipam import Ipam, RingState, describe_pause, find_ring_state, list_owners
-from weave_cli.router_api.report.mesh import (
-    CONNECTION_STATES,
-    ROUND_TRIP,
-    LocalConnection,
-    describe_conflict,
-    describe_missing_address,
-)
-from weave_cli.router_api.report.networks import describe_with_fix, merge_problems
-from weave_cli.router_api.report.reports import Report, describe_storage
+from weave_cli.router_api.report.ipam import Ipam, RingState, find_ring_state, list_owners
+from weave_cli.router_api.report.mesh import CONNECTION_STATES, ROUND_TRIP, LocalConnection
+from weave_cli.router_api.report.reports import Report
 
 
 class NoSuchPageError(Exception):

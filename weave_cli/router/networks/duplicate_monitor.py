@@ -16,13 +16,14 @@ from weave_cli.base.json_values import Json
 from weave_cli.base.peer_names import PeerName, format_peer_name
 from weave_cli.daemon.supervision import supervise
 from weave_cli.daemon.tasks import wait_for_event
+from weave_cli.diagnosis.address_conflicts import describe_duplicate
 from weave_cli.net.addresses import Range, format_address
 from weave_cli.router.mesh.node import MeshNode
 from weave_cli.router.networks.channel import NetworkChannel
 from weave_cli.router.networks.duplicates import Use, list_duplicates, list_overlaps
 from weave_cli.router.networks.placement import SubnetOffsets
 from weave_cli.router.peers.inquiries import InquiryService
-from weave_cli.router_api.report.address_conflicts import AddressUser, DuplicateAddress, describe_duplicate
+from weave_cli.router_api.report.address_conflicts import AddressUser, DuplicateAddress
 from weave_cli.router_api.report.duplicate_addresses import IN_USE, MAX_ADDRESSES, make_key, read_keys_in_use
 from weave_cli.router_api.report.reports import Report
 

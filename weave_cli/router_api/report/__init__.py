@@ -1,1 +1,1 @@
-"""The types of the router's report; `diagnosis` interprets them."""
+"""Types of the router's report, and functions that read it. The package `diagnosis` interprets it."""

@@ -19,12 +19,6 @@ MAC_SEPARATOR: Final = "/mac/"
 #: Per inquiry; keeps the URL and the message within their size limits.
 MAX_ADDRESSES: Final = 80
 
-#: How to get addresses that are unique on all hosts.
-UNIQUE_ADDRESSES_HINT: Final = (
-    "use the network 'weave' or one from 'weave network create' (in a Compose file: 'external: true'),"
-    " or create the network with another --ip-range on each host"
-)
-
 
 def make_key(bridge: str, address: int) -> str:
     """Identifies an address in a network: a network's bridge has the same name on all hosts."""

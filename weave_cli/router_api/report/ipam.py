@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import NotRequired, TypedDict
 
-from weave_cli.base.durations import describe_duration
 from weave_cli.base.errors import RouterError
-from weave_cli.base.escaping import is_plain_word
-from weave_cli.router_api.report.mesh import Member
 
 
 class Paxos(TypedDict):
@@ -123,18 +120,6 @@ def find_ring_state(ipam: Ipam) -> RingState:
     return RingState.IDLE
 
 
-def describe_pause(code: str) -> str:
-    """Describe a PauseCode, which may be an unknown one from a later version."""
-    match code:
-        case PauseCode.INCOMPLETE_RECORDS:
-            return "waiting for another host to connect, because address records were lost"
-        case PauseCode.UNCONFIRMED_LEASE:
-            return "waiting for the majority to confirm this ephemeral host"
-        case PauseCode.INTERRUPTED_MERGE:
-            return "waiting for an unreachable host that was merging this mesh with another one"
-    return "paused"
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Owner:
     """A peer that owns addresses."""
@@ -146,16 +131,6 @@ class Owner:
     is_reachable: bool
 
 
-def identify_owner(owner: Owner, owners: Iterable[Owner]) -> str:
-    """The argument for `weave rmpeer`: the nickname, or the peer name if that is unsafe or ambiguous.
-
-    Peers choose their nicknames, which may be shell code, an option, or the name of another peer.
-    """
-    is_shared = any(other.nickname == owner.nickname and other.name != owner.name for other in owners)
-    is_safe = is_plain_word(owner.nickname) and ":" not in owner.nickname
-    return owner.nickname if is_safe and not is_shared else owner.name
-
-
 def check_unambiguous(nickname: str, unreachable: Sequence[str]) -> None:
     """Raise RouterError if `weave rmpeer` would have to choose among the owners with these peer names."""
     if len(unreachable) > 1:
@@ -163,15 +138,6 @@ def check_unambiguous(nickname: str, unreachable: Sequence[str]) -> None:
             f"several unreachable hosts are named {nickname}, and some may still use their addresses:"
             f" give the peer name of the one that is gone ({' or '.join(sorted(unreachable))})"
         )
-
-
-def format_removal(owner: Owner, owners: Iterable[Owner], members: Sequence[Member]) -> str:
-    """The command that removes a host for good. `weave rmpeer` would leave a member its access."""
-    argument = identify_owner(owner, owners)
-    if all(member["Name"] != owner.name for member in members):
-        return f"weave rmpeer {argument}"
-    namesakes = {member["Name"] for member in members if member["NickName"] == argument}
-    return f"weave revoke {argument if namesakes == {owner.name} else owner.name}"
 
 
 def list_owners(ipam: Ipam, own_name: str) -> list[Owner]:
@@ -195,10 +161,3 @@ def list_owners(ipam: Ipam, own_name: str) -> list[Owner]:
 def find_lease(ipam: Ipam | None, name: str) -> Lease | None:
     """The lease of the peer with this name; None unless it is ephemeral."""
     return next((lease for lease in (ipam.get("Leases", ()) if ipam else ()) if lease["Name"] == name), None)
-
-
-def describe_removal(lease: Lease) -> str:
-    """When an unreachable ephemeral host is removed."""
-    if not lease["HasMajority"]:
-        return "it is ephemeral, but is not removed until a majority of hosts is reachable"
-    return f"it is ephemeral, and is removed in {describe_duration(max(1, lease['RemainingSeconds']))}"

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Any, Final, NotRequired, TypedDict
 
@@ -260,26 +258,3 @@ class Router(TypedDict):
     NameConflicts: NotRequired[list[NameConflict]]
     Shortcut: NotRequired[ShortcutReport]
     Mtu: NotRequired[MtuReport]
-
-
-def describe_missing_address(router: Router) -> Iterator[str]:
-    """Yield the problem of a router that waits for the address of `--host`."""
-    if address := router.get("MissingAddress"):
-        yield f"the router is waiting for {address}, the address of --host, which this host does not have"
-
-
-def describe_conflict(conflict: NameConflict) -> str:
-    """Describe a peer name conflict and its fix."""
-    copy = conflict["Copy"]
-    original = conflict["Original"]
-    return f"{copy} is a copy of {conflict['NickName']} ({original}): run 'weave rejoin' on {copy}"
-
-
-def describe_joining(member: Member) -> str:
-    how = f"invited by {member['InvitedBy']}" if member["InvitedBy"] else "without an invitation"
-    return f"joined {format_time(member['Joined'])}, {how}"
-
-
-def format_time(unix_s: int) -> str:
-    """Format as in RFC 3339, in UTC."""
-    return datetime.fromtimestamp(unix_s, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")

@@ -89,13 +89,6 @@ class Storage(TypedDict):
     """The error of the last write; empty if it succeeded."""
 
 
-def describe_storage(storage: Storage) -> str:
-    """Describe a storage problem, as in `disk /dev/vda1 is full: cannot write /weavedb/weave.db`."""
-    free_mb = storage["FreeBytes"] >> 20
-    disk = f"disk {storage['Disk']} has {free_mb} MB left" if free_mb else f"disk {storage['Disk']} is full"
-    return f"{disk}: {storage['Error']}" if storage["Error"] else f"{disk}, {storage['File']} is on it"
-
-
 class Report(TypedDict):
     """The whole report. Components that are disabled or not running are omitted."""
 

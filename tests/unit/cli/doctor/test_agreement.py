@@ -22,9 +22,9 @@ from tests.fakes.placements import make_placement
 from tests.unit.cli.doctor.checks.support import CONTAINER, make_context, stub
 from weave_cli.cli.doctor import runner
 from weave_cli.cli.doctor.checks import daemons, devices, gateway
-from weave_cli.cli.doctor.findings import Verdict
 from weave_cli.deploy.host_state import Pending
 from weave_cli.diagnosis import summary
+from weave_cli.diagnosis.findings import Verdict
 from weave_cli.diagnosis.host_states import GONE_AFTER_S, HostCondition, list_hosts
 from weave_cli.router_api.network_copies import CopyState
 from weave_cli.router_api.placements import HostPlacements, format_host

@@ -9,7 +9,7 @@ import pytest
 from weave_cli.base.fixes import Safe, advise, allow_traffic, paste
 from weave_cli.cli.doctor.actions import format_findings
 from weave_cli.cli.doctor.command import doctor
-from weave_cli.cli.doctor.findings import failure, note, ok
+from weave_cli.diagnosis.findings import failure, note, ok
 
 
 def test_findings_show_verdict_and_fix() -> None:

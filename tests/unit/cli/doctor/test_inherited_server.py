@@ -6,7 +6,7 @@ import pytest
 
 from tests.fakes.docker_engine import FakeEngine
 from weave_cli.cli.doctor.checks.docker_dns import check_inherited_server
-from weave_cli.cli.doctor.findings import Verdict
+from weave_cli.diagnosis.findings import Verdict
 
 _ADDRESS = "172.17.0.1"
 

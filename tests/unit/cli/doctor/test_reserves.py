@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from weave_cli.cli.doctor.checks.reserves import check_reserves
-from weave_cli.cli.doctor.findings import Verdict
+from weave_cli.diagnosis.findings import Verdict
 
 
 @pytest.mark.parametrize(

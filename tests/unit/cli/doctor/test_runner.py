@@ -13,9 +13,9 @@ from weave_cli.base.fixes import advise
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.doctor import runner
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Finding, Verdict, ok, warning
 from weave_cli.cli.doctor.peer_facts import PeerFacts
 from weave_cli.cli.doctor.runner import run_check, run_checks
+from weave_cli.diagnosis.findings import Finding, Verdict, ok, warning
 
 
 @pytest.mark.parametrize("category", ["image", "daemons", "ports", "plugin", "containers", "leftovers"])

@@ -18,7 +18,7 @@ from tests.fakes.router_http import CannedRouterApi
 from weave_cli.base.fixes import allow_traffic
 from weave_cli.cli import root
 from weave_cli.cli.doctor import firewall_facts
-from weave_cli.cli.doctor.findings import warning
+from weave_cli.diagnosis.findings import warning
 
 Output = pytest.CaptureFixture[str]
 

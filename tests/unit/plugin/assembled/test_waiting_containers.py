@@ -10,10 +10,10 @@ from tests.fakes.docker_commands import RefusedError
 from tests.unit.plugin.assembled.test_placements import peer
 from tests.unit.plugin.assembled.test_recovery import fail_to_start, list_running
 from weave_cli.base.secret_files import RESTORED_FILE
+from weave_cli.diagnosis.daemons import describe_waiting
 from weave_cli.engine.restarts.failed_starts import STARTS_LATER, WAS_RESTARTED
 from weave_cli.host.system.liveness import problems_file
 from weave_cli.plugin import wiring
-from weave_cli.router_api.report.plugin_problems import describe_waiting
 
 __all__ = ["peer"]
 

@@ -8,9 +8,9 @@ import pytest
 from tests.unit.router.assembled.hosts import ApiError, ask_dns, eventually, find_devices, read_answer, settle
 from weave_cli.base.constants import IP_RANGE_OPTION, IPV6_OPTION, MTU_OPTION
 from weave_cli.base.errors import HostError
+from weave_cli.diagnosis.exposures import describe_exposure, list_no_longer_admitted
 from weave_cli.net.addresses import parse_any_cidr, parse_cidr
 from weave_cli.router.expose import dns_listeners
-from weave_cli.router_api.report.exposures import describe_exposure, list_no_longer_admitted
 
 _SHOP = find_devices("shop")
 

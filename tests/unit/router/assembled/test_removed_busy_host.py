@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from tests.unit.router.assembled.hosts import ApiError, eventually
+from weave_cli.diagnosis.address_conflicts import list_yielding
 from weave_cli.diagnosis.summary import list_duplicate_problems, list_local_problems
-from weave_cli.router_api.report.address_conflicts import list_yielding
 
 
 async def take_over(heir, removed):

@@ -10,11 +10,11 @@ import pytest
 
 from tests.unit.router.http.recorded import RECORDED
 from tests.unit.router.mesh.node_driver import US, make_peer
+from weave_cli.diagnosis.outages import describe_outages
 from weave_cli.router.http.metrics import metrics
 from weave_cli.router.http.status_page import make_overview
 from weave_cli.router.mesh.failure_detector import SILENCE_LIMIT_S
 from weave_cli.router.mesh.outages import OutageHistory
-from weave_cli.router_api.report.outages import describe_outages
 
 HOME = make_peer(2, US)
 

@@ -12,7 +12,7 @@ from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.mesh_reports import mesh_report
 from tests.unit.router.networks.updates import US, A
 from weave_cli.cli.doctor.checks.duplicates import explain_duplicate
-from weave_cli.cli.doctor.findings import Verdict
+from weave_cli.diagnosis.findings import Verdict
 from weave_cli.diagnosis.summary import list_duplicate_problems, reach_verdict
 from weave_cli.net.addresses import parse_address, parse_any_address, parse_cidr
 from weave_cli.net.network_definition import Definition

@@ -15,11 +15,11 @@ from weave_cli.base.plurals import format_count
 from weave_cli.base.settings import is_older
 from weave_cli.cli.doctor.checks.devices import read_missing_filters
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Finding, note, ok, warning
 from weave_cli.cli.framework.arguments import list_option_values
 from weave_cli.deploy.config import flags
 from weave_cli.diagnosis.advice import advise_on_refused_change
 from weave_cli.diagnosis.decisions import advise_on_encryption
+from weave_cli.diagnosis.findings import Finding, note, ok, warning
 from weave_cli.engine.container_values import OurContainer
 from weave_cli.host.devices.wanted_filters import Purpose
 from weave_cli.host.system.tcp_owner import find_tcp_program

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
 from weave_cli.base.fixes import advise
-from weave_cli.cli.doctor.findings import Finding, warning
+from weave_cli.diagnosis.findings import Finding, warning
 from weave_cli.net.addresses import format_address
 from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord
 

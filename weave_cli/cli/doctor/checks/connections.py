@@ -14,7 +14,6 @@ from weave_cli.cli.doctor.checks.mtu import check_agreement, explain_smaller
 from weave_cli.cli.doctor.checks.outages import check_outages
 from weave_cli.cli.doctor.checks.shortcut import check_shortcut
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
 from weave_cli.diagnosis.advice import (
     NO_ADDRESS_FAMILY,
     advise_on_mtu,
@@ -30,8 +29,10 @@ from weave_cli.diagnosis.connections import (
     find_slowdown,
     is_self,
 )
+from weave_cli.diagnosis.findings import Finding, failure, note, ok, warning
 from weave_cli.diagnosis.host_states import CONNECT_S, Host, HostCondition, list_hosts
 from weave_cli.diagnosis.lower_mtu import list_black_holes
+from weave_cli.diagnosis.mtu import is_at_minimum
 from weave_cli.diagnosis.services import describe_losses
 from weave_cli.diagnosis.slow_paths import explain_sleeve
 from weave_cli.host.devices.bridge import read_bridge
@@ -40,7 +41,6 @@ from weave_cli.host.netlink.routes import read_underlay_mtu
 from weave_cli.local.smaller_mtus import find_smaller_mtus
 from weave_cli.net.overlays import IPV6_OVERHEAD, VXLAN_OVERHEAD, WIREGUARD_OVERHEAD
 from weave_cli.router_api.report.mesh import KERNEL_OVERLAYS, FallbackCode, LocalConnection, Router
-from weave_cli.router_api.report.mtu import is_at_minimum
 from weave_cli.router_api.report.reports import Report
 
 _CUT_OFF: Final = "containers on the two hosts cannot reach each other"

@@ -35,10 +35,10 @@ from weave_cli.cli.doctor.checks.placements import check_placements
 from weave_cli.cli.doctor.checks.published_ports import check_published_ports
 from weave_cli.cli.doctor.checks.second_copies import check_second_copies
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Finding, failure, ok, warning
 from weave_cli.deploy.proxy_beacon import find_proxy
 from weave_cli.diagnosis.address_use import UnrecordedAddress, UsedAddress, find_shared
 from weave_cli.diagnosis.decisions import advise_on_fixed_mtu
+from weave_cli.diagnosis.findings import Finding, failure, ok, warning
 from weave_cli.engine import lookup
 from weave_cli.engine.attachments import has_endpoint, list_driver_networks
 from weave_cli.engine.connection.client import Docker

@@ -11,13 +11,16 @@ from weave_cli.base.plurals import format_count
 from weave_cli.cli.doctor.checks.reserves import check_reserves
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.daemon_commands import format_log, format_restart, format_start
-from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
 from weave_cli.deploy.config.launch_options import COMPONENTS, container_name
 from weave_cli.deploy.host_state import Pending
 from weave_cli.deploy.plugin_sockets import is_plugin_listening, is_swarm_plugin_listening
 from weave_cli.deploy.proxy_beacon import find_proxy
+from weave_cli.diagnosis.allocation import describe_pause
+from weave_cli.diagnosis.daemons import describe_missing_address, describe_storage, describe_waiting
 from weave_cli.diagnosis.decisions import advise_on_lost_host, advise_on_rejoin, advise_on_starting_over
+from weave_cli.diagnosis.findings import Finding, failure, note, ok, warning
 from weave_cli.diagnosis.host_states import list_hosts
+from weave_cli.diagnosis.owners import describe_removal, format_removal
 from weave_cli.engine.container_values import OurContainer
 from weave_cli.engine.managed_spec import ManagedPlugin
 from weave_cli.net.join_advice import RESET_COST, advise_on_joining
@@ -25,16 +28,12 @@ from weave_cli.router_api.report.ipam import (
     Ipam,
     PauseCode,
     RingState,
-    describe_pause,
-    describe_removal,
     find_lease,
     find_ring_state,
-    format_removal,
     list_owners,
 )
-from weave_cli.router_api.report.mesh import Member, describe_missing_address
-from weave_cli.router_api.report.plugin_problems import describe_waiting
-from weave_cli.router_api.report.reports import Report, Storage, describe_storage
+from weave_cli.router_api.report.mesh import Member
+from weave_cli.router_api.report.reports import Report, Storage
 
 
 def check_daemons(context: CheckContext) -> Iterator[Finding]:

@@ -9,7 +9,7 @@ from weave_cli.base.fixes import Safe, advise, decide, paste
 from weave_cli.cli.dns_default.files import SavedChanges
 from weave_cli.cli.dns_default.side_effects import advise_own_server, describe_delay
 from weave_cli.cli.dns_default.state import DockerDns
-from weave_cli.cli.doctor.findings import Finding, note, warning
+from weave_cli.diagnosis.findings import Finding, note, warning
 from weave_cli.host.system.replaced_servers import select_usable
 
 _ENABLE: Final = "weave dns-default enable"

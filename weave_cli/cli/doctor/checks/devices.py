@@ -12,7 +12,7 @@ from weave_cli.base.errors import DockerError
 from weave_cli.base.escaping import quote_word
 from weave_cli.base.fixes import Fix, Safe, advise, decide, offer, paste
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Finding, failure, note, warning
+from weave_cli.diagnosis.findings import Finding, failure, note, warning
 from weave_cli.engine import lookup
 from weave_cli.engine.restarts.restart_advice import advise_on_restart
 from weave_cli.host.devices.wanted_filters import DeviceFilters, FilterInputs, Purpose, list_missing_filters

@@ -15,7 +15,7 @@ from weave_cli.base.host_files import on_host
 from weave_cli.cli.doctor.checks.unlisted import check_unlisted
 from weave_cli.cli.doctor.checks.withheld_labels import check_withheld_labels, describe_refusal
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
+from weave_cli.diagnosis.findings import Finding, failure, note, ok, warning
 from weave_cli.engine.api_types import ContainerDetails, ContainerRow
 from weave_cli.engine.container_values import mounts_from
 from weave_cli.engine.lookup import inspect_rows, list_container_rows

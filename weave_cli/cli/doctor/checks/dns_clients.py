@@ -18,7 +18,7 @@ from weave_cli.cli.doctor.checks.limited_names import LimitedNameCheck, list_loc
 from weave_cli.cli.doctor.container_files import read_resolv_conf, select_in_hosts_file
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.dns_probes import find_route_problem, resolves
-from weave_cli.cli.doctor.findings import Finding
+from weave_cli.diagnosis.findings import Finding
 from weave_cli.diagnosis.limited_names import read_limited_names
 from weave_cli.engine.api_types import ContainerConfig, ContainerDetails, EndpointSettings, NetworkRow
 from weave_cli.engine.container_values import list_config_words, read_networks, read_running

@@ -11,11 +11,11 @@ from weave_cli.base.docker_service import advise_on_docker_restart, find_docker_
 from weave_cli.base.errors import DockerError
 from weave_cli.base.fixes import Fix, Safe, advise, decide, paste
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
 from weave_cli.cli.framework.location import find_remote_host
 from weave_cli.deploy import address_pools
 from weave_cli.deploy.config import flags
 from weave_cli.deploy.image.builder import find_image
+from weave_cli.diagnosis.findings import Finding, failure, note, ok, warning
 from weave_cli.engine import lookup
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.container_values import OurContainer

@@ -18,7 +18,7 @@ from weave_cli.cli.doctor.checks.hidden_services import find_hidden_services
 from weave_cli.cli.doctor.checks.leftover_services import check_leftover_services
 from weave_cli.cli.doctor.container_files import read_resolv_conf
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Finding
+from weave_cli.diagnosis.findings import Finding
 from weave_cli.diagnosis.limited_names import read_names
 from weave_cli.engine.container_values import RunningContainer
 from weave_cli.engine.lookup import inspect_listed, list_container_rows

@@ -11,7 +11,7 @@ from weave_cli.base.docker_service import advise_on_docker_restart
 from weave_cli.base.fixes import Fix, advise
 from weave_cli.base.host_port import WILDCARDS
 from weave_cli.base.settings import is_older
-from weave_cli.cli.doctor.findings import Finding, failure, note, warning
+from weave_cli.diagnosis.findings import Finding, failure, note, warning
 from weave_cli.engine.api_types import ContainerDetails
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.restarts.restart_advice import advise_on_restart

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator, Sequence
 
 from weave_cli.base.fixes import advise
 from weave_cli.cli.doctor.checks.second_copies import FIND_DATA, keeps_data
-from weave_cli.cli.doctor.findings import Finding, warning
+from weave_cli.diagnosis.findings import Finding, warning
 from weave_cli.engine.api_types import ContainerRow
 from weave_cli.engine.container_values import read_networks
 from weave_cli.router_api.container_records import ContainerRecord

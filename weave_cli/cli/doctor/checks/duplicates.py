@@ -11,8 +11,15 @@ from weave_cli.base.constants import HOST_LINK_PREFIX, host_link
 from weave_cli.base.errors import RouterError
 from weave_cli.base.fixes import advise, decide
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Finding, failure, note, warning
+from weave_cli.diagnosis.address_conflicts import (
+    UNDECIDED,
+    UNIQUE_ADDRESSES_HINT,
+    describe_duplicate,
+    list_yielding,
+)
 from weave_cli.diagnosis.address_use import AddressSource, UsedAddress
+from weave_cli.diagnosis.findings import Finding, failure, note, warning
+from weave_cli.diagnosis.networks import ASK_DOCTOR
 from weave_cli.engine import lookup
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.container_values import read_endpoints
@@ -21,22 +28,16 @@ from weave_cli.host.devices.bridge_addresses import list_bridge_addresses, list_
 from weave_cli.net.addresses import format_address, is_address6, parse_any_address, parse_cidr
 from weave_cli.net.networks import list_uncoordinated_subnets
 from weave_cli.router_api import endpoints
-from weave_cli.router_api.report.address_conflicts import (
-    UNDECIDED,
-    DuplicateAddress,
-    describe_duplicate,
-    list_yielding,
-)
+from weave_cli.router_api.report.address_conflicts import DuplicateAddress
 from weave_cli.router_api.report.duplicate_addresses import (
     IN_USE,
     MAX_ADDRESSES,
-    UNIQUE_ADDRESSES_HINT,
     make_key,
     make_mac_key,
     read_users,
 )
 from weave_cli.router_api.report.ipam import Ipam
-from weave_cli.router_api.report.networks import ASK_DOCTOR, NetworkProblem
+from weave_cli.router_api.report.networks import NetworkProblem
 from weave_cli.router_api.sync import RouterClient
 
 

@@ -9,8 +9,9 @@ from weave_cli.base.errors import UsageError
 from weave_cli.base.escaping import escape_line
 from weave_cli.base.fixes import advise, decide
 from weave_cli.base.host_port import host_of
-from weave_cli.cli.doctor.findings import Finding, failure, note, warning
 from weave_cli.cli.doctor.peer_facts import PeerFacts
+from weave_cli.diagnosis.exposures import name_network
+from weave_cli.diagnosis.findings import Finding, failure, note, warning
 from weave_cli.host.netlink.route_conflicts import (
     RouteConflictError,
     check_routes,
@@ -18,7 +19,7 @@ from weave_cli.host.netlink.route_conflicts import (
     list_wider_routes,
 )
 from weave_cli.net.addresses import is_in_subnets, normalize_ip, parse_any_cidr
-from weave_cli.router_api.report.exposures import ExposureStatus, name_network
+from weave_cli.router_api.report.exposures import ExposureStatus
 from weave_cli.router_api.report.mesh import Router
 
 

@@ -9,9 +9,9 @@ from weave_cli.cli.doctor.checks.exposure_routing import check_admitted_hosts, c
 from weave_cli.cli.doctor.checks.gateway import advise_on_forwarding
 from weave_cli.cli.doctor.checks.host_names import check_host_names
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Finding, Verdict, failure, ok, warning
+from weave_cli.diagnosis.exposures import describe_exposure, name_network
+from weave_cli.diagnosis.findings import Finding, Verdict, failure, ok, warning
 from weave_cli.host.system.sysctls import list_disabled_forwarding
-from weave_cli.router_api.report.exposures import describe_exposure, name_network
 
 
 def check_exposures(context: CheckContext) -> Iterator[Finding]:

@@ -20,8 +20,8 @@ from weave_cli.cli.doctor.checks.firewall_ports import (
     group_by_chain,
     name_culprit,
 )
-from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
 from weave_cli.cli.doctor.firewall_state import FirewallState
+from weave_cli.diagnosis.findings import Finding, failure, note, ok, warning
 from weave_cli.host.firewall import saved_rules
 from weave_cli.host.firewall.probe_results import BridgeProbe, PortProbe
 

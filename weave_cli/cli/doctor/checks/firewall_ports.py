@@ -9,8 +9,8 @@ from typing import Final
 from weave_cli.base.fixes import Fix, advise
 from weave_cli.base.plurals import format_count
 from weave_cli.cli.doctor import firewall_fixes as fixes
-from weave_cli.cli.doctor.findings import Finding, Verdict, failure, note, ok, warning
 from weave_cli.cli.doctor.firewall_state import UNKNOWN_PEER, FirewallState
+from weave_cli.diagnosis.findings import Finding, Verdict, failure, note, ok, warning
 from weave_cli.host.firewall import lan_bridges
 from weave_cli.host.firewall.listed_rules import Blocker, find_blockers, find_reply_blocker
 from weave_cli.host.firewall.probe_results import BlockedPort, DroppingChain, Port, PortProbe

@@ -13,7 +13,7 @@ from weave_cli.base.escaping import quote_argument
 from weave_cli.base.fixes import Fix, decide
 from weave_cli.base.plurals import abbreviate
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Finding, note, warning
+from weave_cli.diagnosis.findings import Finding, note, warning
 from weave_cli.host.netlink.links import Link, dump_addresses, list_links
 from weave_cli.host.netlink.route_conflicts import list_overlaps
 from weave_cli.host.netlink.routes import MAIN_TABLE

@@ -11,7 +11,8 @@ from weave_cli.base.docker_service import advise_on_docker_restart, find_docker_
 from weave_cli.base.fixes import Fix, advise, decide
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.daemon_commands import format_resume
-from weave_cli.cli.doctor.findings import Finding, failure, note, warning
+from weave_cli.diagnosis.egress import describe_egress_fault
+from weave_cli.diagnosis.findings import Finding, failure, note, warning
 from weave_cli.engine import lookup
 from weave_cli.engine.api_types import NetworkDetails, NetworkMember
 from weave_cli.engine.connection.client import Docker
@@ -37,7 +38,7 @@ from weave_cli.lifecycle.operations.gateway_bridge import (
 )
 from weave_cli.local.gateway_egress import list_egress_faults
 from weave_cli.net.addresses import Cidr6, parse_any_cidr
-from weave_cli.router_api.report.plugin_problems import EgressFault, describe_egress_fault
+from weave_cli.router_api.report.plugin_problems import EgressFault
 
 
 def check_gateway(context: CheckContext) -> Iterator[Finding]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 
 from weave_cli.base.fixes import advise
-from weave_cli.cli.doctor.findings import Finding, note
+from weave_cli.diagnosis.findings import Finding, note
 from weave_cli.net.addresses import format_address
 from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord
 

@@ -17,11 +17,11 @@ from weave_cli.base.settings import MIN_KERNEL_VERSION, is_older
 from weave_cli.cli.doctor.checks.subnets import advise_on_removal, check_subnets, list_host_routes
 from weave_cli.cli.doctor.context import CheckContext, DockerRequiredError
 from weave_cli.cli.doctor.daemon_commands import format_log, format_restart
-from weave_cli.cli.doctor.findings import Finding, Verdict, failure, note, ok, warning
 from weave_cli.deploy.address_pools import list_pools
 from weave_cli.deploy.config import flags
 from weave_cli.diagnosis.advice import advise_on_wireguard
 from weave_cli.diagnosis.decisions import advise_on_starting_over
+from weave_cli.diagnosis.findings import Finding, Verdict, failure, note, ok, warning
 from weave_cli.engine.connection.client import read_info
 from weave_cli.host.devices.bridge_ports import ISOLATED_PORTS_ADVICE, NO_ISOLATED_PORTS
 from weave_cli.host.firewall import common_ports

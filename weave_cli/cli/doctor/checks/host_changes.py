@@ -6,11 +6,11 @@ from collections.abc import Iterator
 
 from weave_cli.base.fixes import Safe, advise, paste
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Finding, note
 from weave_cli.deploy.config.launch_options import Component
 from weave_cli.deploy.host_changes import list_host_changes
 from weave_cli.deploy.start_advice import FIRST_LAUNCH, can_resume
 from weave_cli.deploy.state_files import has_lost_units
+from weave_cli.diagnosis.findings import Finding, note
 from weave_cli.engine.container_values import OurContainer
 from weave_cli.lifecycle.host_setup import list_missing_files
 

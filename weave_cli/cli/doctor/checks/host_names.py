@@ -9,19 +9,14 @@ from weave_cli.base.escaping import join_words
 from weave_cli.base.fixes import Fix, Safe, advise, decide, paste
 from weave_cli.base.host_files import on_host
 from weave_cli.cli.doctor.dns_probes import resolves
-from weave_cli.cli.doctor.findings import Finding, note, ok, warning
+from weave_cli.diagnosis.exposures import DNSMASQ_BINDING, DNSMASQ_FILE, list_dnsmasq_lines, zone_of
+from weave_cli.diagnosis.findings import Finding, note, ok, warning
 from weave_cli.host.system.name_service import read_name_service
 from weave_cli.host.system.resolved import open_resolved
 from weave_cli.local.host_dns import list_link_dns
 from weave_cli.net.addresses import is_in_subnets, parse_any_cidr
 from weave_cli.router_api.report.dns import list_live_names
-from weave_cli.router_api.report.exposures import (
-    DNSMASQ_BINDING,
-    DNSMASQ_FILE,
-    ExposureStatus,
-    list_dnsmasq_lines,
-    zone_of,
-)
+from weave_cli.router_api.report.exposures import ExposureStatus
 from weave_cli.router_api.report.reports import Report
 
 _CODE: Final = "expose.names"

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from weave_cli.base.fixes import advise
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.daemon_commands import format_log
-from weave_cli.cli.doctor.findings import Finding, note
+from weave_cli.diagnosis.findings import Finding, note
 from weave_cli.host.firewall.vxlan_guard import has_guard
 from weave_cli.net.overlays import choose_ports
 

@@ -9,8 +9,8 @@ from weave_cli.base.constants import PROJECT_LABEL
 from weave_cli.base.escaping import join_words, quote_argument
 from weave_cli.base.fixes import Fix, advise, decide, offer
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Finding, note
 from weave_cli.diagnosis.decisions import advise_on_lost_host
+from weave_cli.diagnosis.findings import Finding, note
 from weave_cli.diagnosis.limited_names import read_names
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.container_values import read_labels, read_row_name

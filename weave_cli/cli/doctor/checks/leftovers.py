@@ -11,7 +11,7 @@ from weave_cli.base.fixes import Fix, advise, decide
 from weave_cli.base.lock import CONNECTIVITY_TEST, is_owner_locked
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.daemon_commands import format_resume
-from weave_cli.cli.doctor.findings import Finding, failure, ok, warning
+from weave_cli.diagnosis.findings import Finding, failure, ok, warning
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.container_values import read_row_name
 from weave_cli.engine.lookup import list_container_rows

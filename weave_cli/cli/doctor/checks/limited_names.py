@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from weave_cli.base.fixes import advise
-from weave_cli.cli.doctor.findings import Finding, warning
+from weave_cli.diagnosis.findings import Finding, warning
 from weave_cli.diagnosis.limited_names import LimitedNames, RemoteName
 from weave_cli.engine.api_types import ContainerDetails
 from weave_cli.engine.container_values import read_networks

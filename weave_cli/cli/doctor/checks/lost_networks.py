@@ -16,7 +16,7 @@ from weave_cli.base.constants import PLUGIN_DRIVERS, PROJECT_LABEL
 from weave_cli.base.escaping import quote_argument, quote_word
 from weave_cli.base.fixes import decide
 from weave_cli.base.settings import is_older
-from weave_cli.cli.doctor.findings import Finding, note
+from weave_cli.diagnosis.findings import Finding, note
 from weave_cli.engine.api_types import ContainerRow
 from weave_cli.engine.connection.client import Docker, read_engine_facts
 from weave_cli.engine.container_values import read_labels, read_row_name

@@ -16,7 +16,7 @@ from weave_cli.base.escaping import join_words
 from weave_cli.base.fixes import advise, decide
 from weave_cli.cli.doctor.checks.docker_dns import format_names
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Finding, merge_by_cause, note, warning
+from weave_cli.diagnosis.findings import Finding, merge_by_cause, note, warning
 from weave_cli.engine.api_types import ContainerRow
 from weave_cli.engine.container_values import NetworkEndpoint, RunningContainer, mounts_from
 from weave_cli.engine.lookup import list_container_rows, list_network_rows

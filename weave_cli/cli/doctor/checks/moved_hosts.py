@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from weave_cli.base.escaping import quote_argument
 from weave_cli.base.fixes import decide
 from weave_cli.base.host_port import join_host_port, split_host_port
-from weave_cli.cli.doctor.findings import Finding, note
+from weave_cli.diagnosis.findings import Finding, note
 from weave_cli.diagnosis.host_states import HostCondition, list_hosts
 from weave_cli.router_api.report.reports import Report
 

@@ -5,19 +5,14 @@ from __future__ import annotations
 from collections.abc import Container, Iterator
 
 from weave_cli.base.fixes import NO_FIX, Fix, advise, decide
-from weave_cli.cli.doctor.findings import Finding, note, ok, warning
 from weave_cli.diagnosis.decisions import advise_on_fixed_mtu
+from weave_cli.diagnosis.findings import Finding, note, ok, warning
+from weave_cli.diagnosis.mtu import ADJUST_CONTAINERS, find_larger_containers, is_at_minimum
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.restarts.restart_advice import advise_on_restart
 from weave_cli.local.smaller_mtus import SmallerMtu
 from weave_cli.net.ipv6 import MIN_IPV6_MTU
-from weave_cli.router_api.report.mtu import (
-    ADJUST_CONTAINERS,
-    MtuReport,
-    PeerMtu,
-    find_larger_containers,
-    is_at_minimum,
-)
+from weave_cli.router_api.report.mtu import MtuReport, PeerMtu
 
 
 def check_agreement(mtu: MtuReport, slowed: Container[str], *, can_fragment: bool) -> Iterator[Finding]:

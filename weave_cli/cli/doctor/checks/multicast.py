@@ -8,8 +8,8 @@ from typing import Final
 
 from weave_cli.base.constants import GLOBAL_DRIVER
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Finding, note
 from weave_cli.deploy.config import flags
+from weave_cli.diagnosis.findings import Finding, note
 from weave_cli.engine.container_values import RunningContainer
 from weave_cli.engine.lan_networks import map_multicast_lan_members
 from weave_cli.engine.lookup import list_network_rows

@@ -7,17 +7,13 @@ from typing import Final
 
 from weave_cli.attach.address_fixes import advise_on_update
 from weave_cli.base.fixes import Fix, advise
-from weave_cli.cli.doctor.findings import Finding, failure, note, warning
+from weave_cli.diagnosis.address_conflicts import advise_on_overlap, describe_overlap
+from weave_cli.diagnosis.findings import Finding, failure, note, warning
+from weave_cli.diagnosis.networks import advise_on_problem, describe_problem, merge_problems
 from weave_cli.diagnosis.summary import describe_versions
 from weave_cli.engine.connection.client import Docker
 from weave_cli.router_api.network_copies import CopyState
-from weave_cli.router_api.report.address_conflicts import advise_on_overlap, describe_overlap
-from weave_cli.router_api.report.networks import (
-    NetworkProblem,
-    advise_on_problem,
-    describe_problem,
-    merge_problems,
-)
+from weave_cli.router_api.report.networks import NetworkProblem
 from weave_cli.router_api.report.reports import Report
 
 _CONSEQUENCES: Final[dict[str, str]] = {

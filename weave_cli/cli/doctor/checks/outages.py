@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from weave_cli.cli.doctor.findings import Finding, note
+from weave_cli.diagnosis.findings import Finding, note
+from weave_cli.diagnosis.outages import describe_outages
 from weave_cli.router_api.report.mesh import Router
-from weave_cli.router_api.report.outages import describe_outages
 
 
 def check_outages(router: Router) -> Iterator[Finding]:

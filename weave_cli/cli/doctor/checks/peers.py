@@ -11,10 +11,10 @@ from weave_cli.base.escaping import quote_word
 from weave_cli.base.fixes import decide
 from weave_cli.base.plurals import format_count
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
 from weave_cli.cli.doctor.peer_facts import PeerFacts
 from weave_cli.diagnosis.advice import describe_skew
 from weave_cli.diagnosis.decisions import advise_on_clock, advise_on_rejoin
+from weave_cli.diagnosis.findings import Finding, failure, note, ok, warning
 from weave_cli.router_api.report.reports import Report
 
 #: Smaller differences are harmless, and the measurement includes the round trip.

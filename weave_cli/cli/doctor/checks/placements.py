@@ -15,10 +15,10 @@ from weave_cli.base.host_files import on_host, read_small_file, real_host_path
 from weave_cli.base.settings import host_root
 from weave_cli.cli.doctor.checks.second_copies import list_compose_files
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Finding, note, warning
 from weave_cli.cli.place import sections
 from weave_cli.cli.place.compose import HOSTS_KEY, Compose, ProjectError
 from weave_cli.cli.place.project import take_outline
+from weave_cli.diagnosis.findings import Finding, note, warning
 from weave_cli.diagnosis.placements import list_placement_problems
 from weave_cli.engine.container_values import read_labels
 from weave_cli.engine.lookup import list_container_rows

@@ -14,10 +14,11 @@ from weave_cli.base.fixes import Fix, Safe, advise, decide, paste
 from weave_cli.cli.doctor.checks.lost_networks import check_lost_networks
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.daemon_commands import format_restart, format_start
-from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
 from weave_cli.daemon.plugin_options import CONTAINERS_MOUNT, CONTAINERS_OPTION
 from weave_cli.deploy.plugin_sockets import DIRECTORY, find_socket_state
 from weave_cli.deploy.specs import find_option
+from weave_cli.diagnosis.daemons import describe_waiting
+from weave_cli.diagnosis.findings import Finding, failure, note, ok, warning
 from weave_cli.diagnosis.placements import list_cut_off
 from weave_cli.engine import lookup, networks
 from weave_cli.engine.api_types import ContainerRow
@@ -28,7 +29,6 @@ from weave_cli.engine.restarts.failed_starts import list_failed, list_failed_dep
 from weave_cli.engine.restarts.reconnection import list_disconnected, list_missed_networks
 from weave_cli.engine.restarts.start_order import list_keys, list_stages, select_dependents
 from weave_cli.net.reserved_networks import is_refused_by
-from weave_cli.router_api.report.plugin_problems import describe_waiting
 
 _OUR_SOCKETS: Final = (f"{MESH_DRIVER}.sock", f"{GLOBAL_DRIVER}.sock")
 _ENDPOINT_DELAY_S: Final = 1.0

@@ -7,7 +7,7 @@ from contextlib import suppress
 from ipaddress import IPv4Address, IPv6Address, ip_address
 
 from weave_cli.base.fixes import advise
-from weave_cli.cli.doctor.findings import Finding, note
+from weave_cli.diagnosis.findings import Finding, note
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.container_values import RunningContainer
 from weave_cli.engine.lookup import list_container_rows

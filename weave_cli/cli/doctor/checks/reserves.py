@@ -7,7 +7,7 @@ from typing import Final
 
 from weave_cli.base.fixes import Safe, advise, decide, paste
 from weave_cli.base.plurals import inflect
-from weave_cli.cli.doctor.findings import Finding, note, ok, warning
+from weave_cli.diagnosis.findings import Finding, note, ok, warning
 from weave_cli.diagnosis.summary import is_only_owner, list_full_networks
 from weave_cli.router_api.report.ipam import Reserve, RingState, find_ring_state
 from weave_cli.router_api.report.reports import Report

@@ -18,8 +18,8 @@ from weave_cli.cli.doctor.checks.docker_dns import advise_on_default_dns
 from weave_cli.cli.doctor.container_files import read_resolv_conf
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.dns_probes import resolves
-from weave_cli.cli.doctor.findings import Finding, failure, note, ok, warning
 from weave_cli.deploy.config import flags
+from weave_cli.diagnosis.findings import Finding, failure, note, ok, warning
 from weave_cli.diagnosis.limited_names import describe_name_limit
 from weave_cli.engine.lookup import inspect_rows, list_container_rows
 from weave_cli.host.netlink.interfaces import find_dns_address

@@ -15,7 +15,7 @@ from weave_cli.attach.records import map_shared_network_ids
 from weave_cli.base.constants import PROJECT_LABEL
 from weave_cli.base.fixes import advise
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Finding, note, warning
+from weave_cli.diagnosis.findings import Finding, note, warning
 from weave_cli.diagnosis.placements import list_cut_off
 from weave_cli.engine.api_types import AnyContainer, ContainerDetails, ContainerRow
 from weave_cli.engine.container_values import has_restart_policy, read_labels, read_networks

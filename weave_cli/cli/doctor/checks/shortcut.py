@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from weave_cli.cli.doctor.findings import Finding, note, ok
+from weave_cli.diagnosis.findings import Finding, note, ok
 from weave_cli.router_api.report.shortcut import ObstacleCode, ShortcutReport
 
 _CODE: Final = "connections.shortcut"

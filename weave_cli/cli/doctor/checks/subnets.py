@@ -13,9 +13,9 @@ from weave_cli.base.constants import DOCKER_BRIDGE, DOCKER_GATEWAY_BRIDGE, find_
 from weave_cli.base.docker_service import STOP_EFFECT
 from weave_cli.base.escaping import quote_argument
 from weave_cli.base.fixes import Fix, advise, decide
-from weave_cli.cli.doctor.findings import Finding, merge_by_cause, note, warning
 from weave_cli.cli.doctor.peer_facts import PeerFacts
 from weave_cli.deploy.address_pools import list_next_subnets
+from weave_cli.diagnosis.findings import Finding, merge_by_cause, note, warning
 from weave_cli.engine.connection.client import Docker, read_info
 from weave_cli.engine.gateway_network import inspect_gateway, is_replaceable
 from weave_cli.engine.gateway_settings import NAME_OPTION

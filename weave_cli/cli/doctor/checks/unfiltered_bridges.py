@@ -14,7 +14,7 @@ from weave_cli.base.escaping import escape_line
 from weave_cli.base.fixes import advise, decide
 from weave_cli.base.plurals import abbreviate
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Finding, note
+from weave_cli.diagnosis.findings import Finding, note
 from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.host.firewall.bridge_hooks import read_listings, sees_frames
 from weave_cli.host.firewall.container_drops import Subnet, Table, find_drops, parse_iptables, parse_nftables

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from weave_cli.attach.records import find_attached_link, map_shared_network_ids, read_network_owner
 from weave_cli.base.constants import MESH_NETWORK
 from weave_cli.base.fixes import advise
-from weave_cli.cli.doctor.findings import Finding, note
+from weave_cli.diagnosis.findings import Finding, note
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.container_values import RunningContainer
 from weave_cli.engine.lookup import inspect_rows, list_container_rows

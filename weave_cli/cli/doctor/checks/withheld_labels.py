@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence, Set
 
 from weave_cli.base.escaping import escape_line, join_words
 from weave_cli.base.fixes import advise, decide
-from weave_cli.cli.doctor.findings import Finding, warning
+from weave_cli.diagnosis.findings import Finding, warning
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.container_values import mounts_from
 from weave_cli.engine.lookup import inspect_rows, list_container_rows

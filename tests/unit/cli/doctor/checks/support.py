@@ -10,7 +10,7 @@ from typing import Any
 from tests.fakes.mesh_reports import mesh_report
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Finding, Verdict
+from weave_cli.diagnosis.findings import Finding, Verdict
 from weave_cli.engine.container_values import OurContainer
 
 

@@ -13,7 +13,7 @@ from tests.fakes.mesh_reports import (
 from tests.unit.cli.doctor.checks.support import list_problems
 from weave_cli.base.connection_failures import SELF_CONNECTION, Failure, FailureCode
 from weave_cli.cli.doctor.checks.connections import check_absent_hosts, check_connections
-from weave_cli.cli.doctor.findings import Verdict
+from weave_cli.diagnosis.findings import Verdict
 from weave_cli.diagnosis.host_states import GONE_AFTER_S
 from weave_cli.router_api.report.mesh import FallbackCode, LocalConnection, Router
 

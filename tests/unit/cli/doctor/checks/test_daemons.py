@@ -10,11 +10,12 @@ from tests.unit.cli.doctor.checks.support import CONTAINER, list_problems, make_
 from weave_cli.base.errors import StoreError
 from weave_cli.cli.doctor.checks import daemons
 from weave_cli.cli.doctor.checks.daemons import check_allocator, check_managed, check_storage
-from weave_cli.cli.doctor.findings import Verdict
 from weave_cli.deploy.config.host_config import HostConfig
+from weave_cli.diagnosis.daemons import describe_storage
+from weave_cli.diagnosis.findings import Verdict
 from weave_cli.engine.managed_spec import VERSION_VARIABLE, ManagedPlugin
 from weave_cli.router_api.report.ipam import Paxos
-from weave_cli.router_api.report.reports import Storage, describe_storage
+from weave_cli.router_api.report.reports import Storage
 
 
 @pytest.mark.parametrize(

@@ -8,8 +8,8 @@ from tests.advice import decided, fill_in
 from tests.unit.cli.doctor.checks.support import list_problems
 from weave_cli.base.fixes import Safe, paste
 from weave_cli.cli.doctor.checks.firewall import check_firewall
-from weave_cli.cli.doctor.findings import Verdict
 from weave_cli.cli.doctor.firewall_state import FirewallState
+from weave_cli.diagnosis.findings import Verdict
 from weave_cli.host.firewall.probe_results import BlockedPort, BridgeProbe, DroppingChain, PortProbe
 
 _FIREWALL = FirewallState(

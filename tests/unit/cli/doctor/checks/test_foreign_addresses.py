@@ -6,7 +6,7 @@ import pytest
 
 from tests.advice import decided
 from weave_cli.cli.doctor.checks import foreign_addresses
-from weave_cli.cli.doctor.findings import Verdict
+from weave_cli.diagnosis.findings import Verdict
 from weave_cli.host.netlink.links import Link
 from weave_cli.host.netlink.route_conflicts import Route
 from weave_cli.host.netlink.routes import MAIN_TABLE

@@ -10,7 +10,7 @@ from weave_cli.base.settings import read_settings
 from weave_cli.cli.doctor import runner
 from weave_cli.cli.doctor.checks import ipsec_policy
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.doctor.findings import Verdict
+from weave_cli.diagnosis.findings import Verdict
 
 _REFUSAL = OSError(errno.EOPNOTSUPP, os.strerror(errno.EOPNOTSUPP))
 

@@ -9,8 +9,8 @@ from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.mesh_reports import mesh_report
 from weave_cli.attach.address_fixes import format_container_restart
 from weave_cli.cli.doctor.checks.networks import check_networks, check_versions
-from weave_cli.cli.doctor.findings import Verdict
 from weave_cli.cli.status.host_table import draw_hosts
+from weave_cli.diagnosis.findings import Verdict
 from weave_cli.router.http.status_page import make_overview
 
 

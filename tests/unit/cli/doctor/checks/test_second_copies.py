@@ -5,7 +5,7 @@ from unittest.mock import Mock
 import pytest
 
 from weave_cli.cli.doctor.checks import second_copies
-from weave_cli.cli.doctor.findings import Verdict
+from weave_cli.diagnosis.findings import Verdict
 from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord, format_record
 
 _VOLUME = {"Type": "volume", "Source": "/var/lib/docker/volumes/data", "RW": True}

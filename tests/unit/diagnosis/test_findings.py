@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from weave_cli.cli.doctor.findings import Verdict, find_worst, note, ok
+from weave_cli.diagnosis.findings import Verdict, find_worst, note, ok
 
 
 def test_worst_verdict_counts() -> None:
