@@ -113,3 +113,7 @@ def may_be_blocked(connections: Sequence[LocalConnection]) -> bool:
         return True
     fallbacks = filter(None, map(find_fallback, others))
     return any(fallback["Code"] == FallbackCode.NO_HEARTBEATS for fallback in fallbacks)
+
+
+def uses_wireguard(router: Router) -> bool:
+    return any((connection["Attrs"] or {}).get("name") == "wireguard" for connection in router["Connections"])

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Final
 
 from weave_cli.base.constants import DOCKER_GATEWAY_BRIDGE
+from weave_cli.diagnosis.findings import SEE_DOCTOR, Finding, failure
 from weave_cli.router_api.report.plugin_problems import EgressFault
+from weave_cli.router_api.report.reports import Report
 
 _EGRESS_TEXTS: Final[dict[str, str]] = {
     EgressFault.FORWARDING: "IPv4 forwarding is off",
@@ -15,5 +18,15 @@ _EGRESS_TEXTS: Final[dict[str, str]] = {
 }
 
 
-def describe_egress_fault(fault: str) -> str:
-    return f"containers cannot reach the outside: {_EGRESS_TEXTS.get(fault, fault)}"
+def check_egress(report: Report) -> Iterator[Finding]:
+    for fault in report.get("PluginProblems", {}).get("EgressFaults", ()):
+        yield explain_egress_fault(fault).affecting(report["Router"]["Name"])
+
+
+def explain_egress_fault(fault: str) -> Finding:
+    message = f"containers cannot reach the outside: {_EGRESS_TEXTS.get(fault, fault)}"
+    if fault in (EgressFault.NAT, EgressFault.NAT6):
+        why = "replies cannot find them; a firewall script may have flushed the table"
+        return failure("gateway.nat", message, why=why, fix=SEE_DOCTOR)
+    why = "other machines cannot reach their published ports either"
+    return failure("gateway.forwarding", message, why=why, fix=SEE_DOCTOR)

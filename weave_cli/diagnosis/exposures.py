@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Final
 
+from weave_cli.base.fixes import advise
+from weave_cli.diagnosis.findings import Finding, failure, ok
 from weave_cli.net.addresses import Cidr, parse_any_cidr, select_family
 from weave_cli.router_api.report.exposures import ExposureStatus
+from weave_cli.router_api.report.reports import Report
 
 DNSMASQ_FILE: Final = "/etc/dnsmasq.d/weave.conf"
 
@@ -30,6 +34,24 @@ def describe_exposure(exposure: ExposureStatus) -> str:
     if exposure["Error"]:
         parts.append(f"failed: {exposure['Error']}")
     return ", ".join(parts)
+
+
+def check_reported_exposures(report: Report) -> Iterator[Finding]:
+    for exposure in report.get("Exposures", ()):
+        finding = assess_exposure(exposure)
+        yield finding.affecting(report["Router"]["Name"]) if exposure["Error"] else finding
+
+
+def assess_exposure(exposure: ExposureStatus) -> Finding:
+    message = f"this host has {describe_exposure(exposure)}"
+    if not exposure["Error"]:
+        return ok("expose.address", message)
+    return failure(
+        "expose.address",
+        message,
+        why="this host cannot reach the network's containers by name",
+        fix=advise("remove the cause; the router retries every 20 s"),
+    )
 
 
 def list_no_longer_admitted(before: ExposureStatus, after: ExposureStatus) -> list[str]:

@@ -17,25 +17,17 @@ from weave_cli.diagnosis.advice import (
     ADD_ADDRESS_FAMILY,
     NO_ADDRESS_FAMILY,
     REFUSALS,
-    advise_on_mtu,
     advise_on_ports,
-    advise_on_slowdown,
     explain_failure,
 )
-from weave_cli.diagnosis.connections import find_failure, find_slowdown
+from weave_cli.diagnosis.connections import find_failure
 from weave_cli.diagnosis.decisions import advise_on_admission, advise_on_lost_host, advise_on_new_address
 from weave_cli.diagnosis.host_evidence import Evidence, collect_evidence
-from weave_cli.diagnosis.mtu import find_larger_containers, is_at_minimum
 from weave_cli.diagnosis.owners import describe_removal
+from weave_cli.diagnosis.paths import assess_path
 from weave_cli.diagnosis.reinstalled_hosts import advise_on_replaced
-from weave_cli.diagnosis.slow_paths import explain_missing_wireguard, explain_relay, explain_sleeve, find_nat
-from weave_cli.router_api.report.mesh import (
-    ROUND_TRIP,
-    FallbackCode,
-    LocalConnection,
-    OverlayFallback,
-    Router,
-)
+from weave_cli.diagnosis.slow_paths import explain_relay, find_nat
+from weave_cli.router_api.report.mesh import ROUND_TRIP, LocalConnection, Router
 from weave_cli.router_api.report.reports import Report
 
 #: After this time a host counts as gone. Until then it may be restarting or under maintenance, and taking
@@ -158,9 +150,7 @@ def _assess(evidence: Evidence, report: Report) -> Host:
         if hop and hop.get("SleeveDown") and hop.get("Seconds", 0) >= CONNECT_S:
             return _explain_blocked_relay(host, evidence.relay, router["Port"])
         return _assess_indirect(host, connection or evidence.target, evidence.relay, router)
-    if "name" not in (connection["Attrs"] or {}):
-        return _assess_without_overlay(host, connection, router["Port"])
-    return _assess_overlay(host, connection, router)
+    return _assess_direct(host, connection, router)
 
 
 def _explain_blocked_relay(host: Host, relay: str, port: int) -> Host:
@@ -198,52 +188,25 @@ def _assess_indirect(host: Host, attempt: LocalConnection | None, relay: str, ro
     return replace(host, reason="no direct connection", fix=fix)
 
 
-def _assess_without_overlay(host: Host, connection: LocalConnection, port: int) -> Host:
-    """Assess a host that is connected over TCP, but to which no overlay works."""
-    if connection["State"] != "established":  # the age of an established one says nothing about its silence
-        host = replace(host, seconds=connection.get("Seconds"))
-        if (host.seconds or 0) < CONNECT_S:
-            return replace(host, state=HostCondition.CONNECTING)
-    reason = f"UDP {port} and {port + 1} are blocked"
-    fix = advise_on_ports(port, connection.get("UdpSource", ""))
-    return replace(host, state=HostCondition.NOT_RESPONDING, reason=reason, fix=fix)
-
-
-def _assess_overlay(host: Host, connection: LocalConnection, router: Router) -> Host:
-    """Assess a host to which an overlay works, although it may be slower than it could be."""
+def _assess_direct(host: Host, connection: LocalConnection, router: Router) -> Host:
+    """Assess a host that is connected over TCP. No overlay may work, or only a slow one."""
     attributes = connection["Attrs"] or {}
-    rtt_us = attributes.get(ROUND_TRIP)
-    rtt_ms = rtt_us / 1000 if isinstance(rtt_us, int) else None
-    host = replace(
-        host, path=str(attributes["name"]), round_trip_ms=rtt_ms, seconds=connection.get("Seconds")
-    )
-    if nat := explain_sleeve(router, connection):
-        return replace(host, state=HostCondition.SLOW, reason=nat.reason, note=nat.note, fix=nat.fix)
-    is_narrow = "path_mtu" in attributes
-    if not is_narrow:
-        host = replace(host, note=explain_missing_wireguard(router, connection))
-    if slowdown := find_slowdown(connection):
-        return _explain_slowdown(replace(host, state=HostCondition.SLOW), slowdown, router)
-    if is_narrow and is_at_minimum(router.get("Mtu")):
-        note = f"the path to {host.label} is narrow: large packets are fragmented or refused"
-        return replace(host, note=note)
-    if is_narrow:
-        fix = advise_on_mtu(attributes["path_mtu"], router)
-        return replace(host, state=HostCondition.SLOW, reason="the path's MTU is too low", fix=fix)
+    has_overlay = "name" in attributes
+    # The age of an established connection says nothing about its silence.
+    if has_overlay or connection["State"] != "established":
+        host = replace(host, seconds=connection.get("Seconds"))
+        if not has_overlay and (host.seconds or 0) < CONNECT_S:
+            return replace(host, state=HostCondition.CONNECTING)
+    if has_overlay:
+        rtt_us = attributes.get(ROUND_TRIP)
+        rtt_ms = rtt_us / 1000 if isinstance(rtt_us, int) else None
+        host = replace(host, path=str(attributes["name"]), round_trip_ms=rtt_ms)
+    for finding, reason, note in assess_path(connection, router):
+        host = replace(host, note=note or host.note)
+        if reason:
+            state = HostCondition.SLOW if has_overlay else HostCondition.NOT_RESPONDING
+            return replace(host, state=state, reason=reason, fix=finding.fix)
     return host
-
-
-def _explain_slowdown(host: Host, slowdown: OverlayFallback, router: Router) -> Host:
-    """Add the reason why a connection does not use the kernel's overlay."""
-    reason = slowdown["Reason"]
-    match slowdown["Code"]:
-        case FallbackCode.NO_HEARTBEATS if "Port" in slowdown:
-            reason = f"UDP {slowdown['Port']} is blocked"
-        case FallbackCode.NO_WIREGUARD:
-            reason = f"{router['NickName']} has no WireGuard"
-        case FallbackCode.BLACK_HOLE if kept := find_larger_containers(router.get("Mtu")):
-            return replace(host, reason="large packets need sleeve", fix=kept.fix)
-    return replace(host, reason=reason, fix=advise_on_slowdown(slowdown, router))
 
 
 def _assess_absent(host: Host, evidence: Evidence, report: Report) -> Host:

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from weave_cli.base.escaping import escape_line
-from weave_cli.base.fixes import NO_FIX, Fix, Message, Safe, decide, paste
+from weave_cli.base.fixes import NO_FIX, Fix, Safe, advise, decide, paste
+from weave_cli.diagnosis.findings import Finding, failure, warning
 from weave_cli.router_api.network_copies import CopyState
 from weave_cli.router_api.report.networks import NetworkProblem
+from weave_cli.router_api.report.reports import Report
 
 #: The router cannot tell how to restart a container safely. Doctor on its host asks Docker.
 ASK_DOCTOR: Final = "weave doctor"
@@ -28,6 +30,16 @@ _REASONS: Final[dict[str, str]] = {
     CopyState.NO_PLUGIN: "does not run the plugin, and follows when it does",
     CopyState.UNKNOWN: "does not confirm changes; it may run Weave Net",
     CopyState.OFFLINE: "is offline; it gets the change when it returns",
+}
+
+
+_CONSEQUENCES: Final[dict[str, str]] = {
+    CopyState.CONFLICT: "those containers may not reach the ones on other hosts",
+    CopyState.BLOCKED: "those containers lack the network's restrictions, or may duplicate its addresses",
+    CopyState.NAME_TAKEN: "containers there join the local network, and do not reach the ones on other hosts",
+    CopyState.NAME_RESERVED: "no container there can join the network",
+    CopyState.WAITING: "until then, containers there may not reach the ones on other hosts",
+    CopyState.ORPHANED: "those containers cannot start again",
 }
 
 
@@ -60,11 +72,30 @@ def describe_with_fix(problem: NetworkProblem) -> str:
     return describe_problem(problem) + cost + fix
 
 
-def describe_with_decision(problem: NetworkProblem) -> str:
-    """As `describe_with_fix`, but an update that may be unwanted is a comment."""
-    if _is_choice(problem):
-        return Message(f"{describe_problem(problem)}.", advise_on_problem(problem))
-    return describe_with_fix(problem)
+def check_reported_networks(report: Report) -> Iterator[Finding]:
+    yield from map(explain_network_problem, merge_problems(report.get("NetworkProblems", ())))
+
+
+def explain_network_problem(problem: NetworkProblem) -> Finding:
+    state = problem["State"]
+    verdict = failure if state == CopyState.BLOCKED else warning
+    why = _CONSEQUENCES.get(state, "containers there may be unable to use the network")
+    finding = verdict(f"networks.{state}", describe_problem(problem), why=why, fix=_advise_here(problem))
+    return finding.affecting(problem["Name"])
+
+
+def _advise_here(problem: NetworkProblem) -> Fix:
+    """The fix as this host shows it: a command for another host must do nothing when it is pasted."""
+    host = problem["NickName"]
+    if fix := advise_on_problem(problem):
+        return advise(ask_doctor_on(host)) if fix.commands and not problem["IsLocal"] else fix
+    if problem["State"] == CopyState.NAME_RESERVED:
+        return advise("move its containers on all hosts to a network with another name, and then remove it")
+    return advise(f"check Docker and the plugin's log on {host}; the plugin keeps trying")
+
+
+def ask_doctor_on(host: str) -> str:
+    return f"On {host}, run: {ASK_DOCTOR}"
 
 
 def advise_on_problem(problem: NetworkProblem) -> Fix:

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Final
 
 from weave_cli.base.durations import describe_duration
 from weave_cli.base.plurals import format_count
+from weave_cli.diagnosis.findings import Finding, note
+from weave_cli.router_api.report.mesh import Router
 from weave_cli.router_api.report.outages import MAX_OUTAGES, HostOutages, Outages
 
+PAST_OUTAGES: Final = "connections.outages"
 _MAX_NAMED_HOSTS: Final = 3
 
 
@@ -34,3 +38,8 @@ def _describe_host(host: HostOutages) -> str:
     return (
         f"{label} was unreachable {host['Count']} times ({total} in total, longest {longest}, last {age} ago)"
     )
+
+
+def check_outages(router: Router) -> Iterator[Finding]:
+    if message := describe_outages(router.get("Outages")):
+        yield note(PAST_OUTAGES, message)

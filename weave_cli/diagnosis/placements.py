@@ -8,18 +8,12 @@ from typing import Final, NamedTuple
 
 from weave_cli.base.escaping import join_words
 from weave_cli.base.fixes import Fix, advise, decide
+from weave_cli.diagnosis.findings import Finding, warning
 from weave_cli.router_api.placements import HostPlacements, Placement, parse_hosts
 from weave_cli.router_api.report.reports import Report
 
 _UP: Final = "docker compose up -d"
 _COST: Final = "The other copy's container is removed, and its volumes stay unused"
-
-
-class PlacementProblem(NamedTuple):
-    code: str
-    message: str
-    why: str
-    fix: Fix
 
 
 class _Copy(NamedTuple):
@@ -63,10 +57,11 @@ def _list_takeovers(hosts: Mapping[str, HostPlacements]) -> Iterator[tuple[str, 
                     yield takeover.host, takeover.service, peer, taker, takeover.successor
 
 
-def list_placement_problems(report: Report) -> Iterator[PlacementProblem]:
+def list_placement_problems(report: Report) -> Iterator[Finding]:
     if not (hosts := read_placements(report)):
         return
     nicknames = map_nicknames(report)
+    own_name = report["Router"]["Name"]
 
     def locate(peer: str, project: str, service: str) -> _Copy:
         return _Copy(nicknames.get(peer, peer), service, hosts.get(peer, HostPlacements()).find(project))
@@ -90,15 +85,15 @@ def list_placement_problems(report: Report) -> Iterator[PlacementProblem]:
             locate(peer, project, name),
             locate(new, project, successor),
             is_reachable=key in reachable,
-        )
+        ).affecting(own_name)
     for project, name, first, second in _list_doubled(hosts):
         one, two = locate(first, project, name), locate(second, project, name)
-        yield PlacementProblem(
+        yield warning(
             "containers.placed-twice",
             f"service {name} of project {project} has data, and is placed on both {one.host} and {two.host}",
-            "each copy has its own data, and clients use the copy on their own host",
-            _advise(one, two) + advise("If they are replicas, list both hosts in its x-weave-hosts."),
-        )
+            why="each copy has its own data, and clients use the copy on their own host",
+            fix=_advise(one, two) + advise("If they are replicas, list both hosts in its x-weave-hosts."),
+        ).affecting(own_name)
 
 
 def _list_doubled(hosts: Mapping[str, HostPlacements]) -> Iterator[tuple[str, str, str, str]]:
@@ -120,7 +115,7 @@ def _list_doubled(hosts: Mapping[str, HostPlacements]) -> Iterator[tuple[str, st
             yield project, name, *pair
 
 
-def _describe_takeover(project: str, old: _Copy, new: _Copy, *, is_reachable: bool) -> PlacementProblem:
+def _describe_takeover(project: str, old: _Copy, new: _Copy, *, is_reachable: bool) -> Finding:
     lead = f"{new.host} has taken over service {old.service} of project {project}"
     service = old.placement.here.get(old.service) if old.placement else None
     if is_reachable or (service and not service.is_on_weave):
@@ -132,7 +127,7 @@ def _describe_takeover(project: str, old: _Copy, new: _Copy, *, is_reachable: bo
     else:
         message = f"{lead}, so its old copy on {old.host} is cut off"
         why = "the old copy may have data that the new one lacks"
-    return PlacementProblem("containers.taken-over", message, why, _advise(new, old))
+    return warning("containers.taken-over", message, why=why, fix=_advise(new, old))
 
 
 def _advise(one: _Copy, two: _Copy) -> Fix:

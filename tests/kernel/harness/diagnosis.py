@@ -8,9 +8,10 @@ from tests.kernel.harness.members import report
 from tests.kernel.harness.passwords import logs_of
 from tests.kernel.harness.programs import eventually
 from tests.kernel.harness.routers import Router
-from weave_cli.cli.doctor.checks.connections import check_absent_hosts, check_connections, check_relayed_hosts
 from weave_cli.cli.status.host_table import draw_hosts
 from weave_cli.diagnosis.findings import Finding, Verdict
+from weave_cli.diagnosis.host_states import list_hosts
+from weave_cli.diagnosis.mesh import check_mesh
 from weave_cli.router.http.status_page import make_overview
 from weave_cli.router_api.report.reports import Report
 
@@ -25,8 +26,7 @@ def status(router: Router) -> str:
 
 def doctor(router: Router) -> list[Finding]:
     current = read(router)
-    findings = check_connections(current["Router"], mtu=None, underlay_mtu=1500)
-    return [*findings, *check_absent_hosts(current), *check_relayed_hosts(current)]
+    return list(check_mesh(current, list_hosts(current)))
 
 
 def wait_until_healthy(*routers: Router) -> None:

@@ -12,9 +12,7 @@ import pytest
 from tests.kernel.harness.diagnosis import read, wait_for_link
 from tests.kernel.harness.programs import eventually
 from tests.kernel.harness.routers import Router
-from weave_cli.base.settings import read_settings
-from weave_cli.cli.doctor.checks.daemons import check_daemons
-from weave_cli.cli.doctor.context import CheckContext
+from weave_cli.diagnosis.allocation import check_allocator
 from weave_cli.diagnosis.host_states import HostCondition, list_hosts
 from weave_cli.router_api.report.reports import Report
 
@@ -73,7 +71,7 @@ def test_wrong_clock_is_reported_on_every_host(router: Callable[..., Router]) ->
         ),
     ]
     for report in reports:
-        findings = list(check_daemons(CheckContext(settings=read_settings({}), report=report)))
+        findings = list(check_allocator(report, list_hosts(report)))
         assert "daemons.unreachable-owner" in [finding.code for finding in findings]
         assert not [finding for finding in findings if "rmpeer" in str(finding.fix)]
     for other in (host1, host2):

@@ -6,8 +6,8 @@ import pytest
 
 from tests.lab.helpers.checks import until
 from tests.lab.helpers.operations import report, write_password
-from weave_cli.cli.doctor.checks.connections import check_absent_hosts, check_connections
 from weave_cli.diagnosis.host_states import list_hosts
+from weave_cli.diagnosis.mesh import check_absent_hosts, check_connections
 
 
 def _is_cut_off(state):
@@ -69,8 +69,8 @@ def test_no_new_attempt_to_connect_hides_it(lab, two_hosts):
         for host in two_hosts:
             state = report(host)
             findings = [
-                *check_connections(state["Router"], mtu=None, underlay_mtu=0),
-                *check_absent_hosts(state),
+                *check_connections(state["Router"]),
+                *check_absent_hosts(list_hosts(state)),
             ]
             if not _is_cut_off(state) or not any("open UDP" in str(finding.fix) for finding in findings):
                 lapses.append((host.name, list_hosts(state), findings))

@@ -93,9 +93,9 @@ def test_swarm_plugin(spare_host: LabHost) -> None:
     follow(host, "daemons.swarm-plugin: is disabled", "docker plugin disable -f weave:swarm")
     host.run(f"kill -STOP {_SWARM_PLUGIN}")
     verdict = json.loads(host.run("weave status -o json"))["data"]["verdict"]
-    assert not verdict["healthy"] and "the swarm plugin does not respond" in str(verdict["problems"])
+    assert not verdict["healthy"] and "is enabled but does not respond" in str(verdict["problems"])
     follow(host, "daemons.swarm-plugin: enabled but does not respond")
-    assert "swarm plugin" not in str(json.loads(host.run("weave status -o json"))["data"]["verdict"])
+    assert "weave:swarm" not in str(json.loads(host.run("weave status -o json"))["data"]["verdict"])
 
 
 def test_docker_service(spare_host: LabHost) -> None:

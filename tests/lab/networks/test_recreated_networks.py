@@ -63,7 +63,7 @@ def check_and_fix_duplicate(hosts, ip, containers):
         with host.terminal("weave status") as terminal:
             terminal.wait_for(r"PROBLEMS +2 of 2 hosts")
         assert read_metric(host, "weave_duplicate_addresses")
-    assert find_fix(keeper, "may reach the wrong one") == f"# on {loser.name}: weave doctor"
+    assert find_fix(keeper, "may reach the wrong one") == f"# On {loser.name}, run: weave doctor"
     loser.run(accepted(find_fix(loser, f"{ip}")))
     assert address(keeper, containers[keeper.name]) == ip != address(loser, containers[loser.name])
     for host in hosts:

@@ -11,10 +11,10 @@ from tests.fakes.mesh_reports import mesh_report
 from weave_cli.base.connection_failures import Failure, FailureCode
 from weave_cli.base.errors import UsageError
 from weave_cli.base.password_file import read_password_file
-from weave_cli.cli.doctor.checks.daemons import check_allocator
 from weave_cli.cli.doctor.checks.firewall import check_firewall
 from weave_cli.cli.doctor.firewall_state import FirewallState
 from weave_cli.diagnosis.advice import explain_failure
+from weave_cli.diagnosis.allocation import check_allocator
 from weave_cli.diagnosis.host_states import GONE_AFTER_S, list_hosts
 
 OWNER = "7a:42:00:00:ff:ff"
@@ -36,7 +36,7 @@ def test_rmpeer_gets_the_peer_name_unless_the_nickname_is_harmless(nickname: str
     report["Router"]["UnreachablePeers"] = [
         {"Name": OWNER, "NickName": nickname, "Address": "", "Seconds": GONE_AFTER_S, "Refusal": ""}
     ]
-    (finding,) = check_allocator(report["IPAM"])
+    _, finding = check_allocator(report, list_hosts(report))
     for fix in (str(finding.fix), list_hosts(report)[0].fix):
         assert str(fix).endswith(f": weave rmpeer {argument}")
 
@@ -59,15 +59,17 @@ def test_dead_member_is_to_be_revoked(members: dict[str, str], command: str) -> 
         {"Key": "", "Name": name, "NickName": nickname, "Joined": 0, "InvitedBy": "", "IsInMesh": False}
         for name, nickname in members.items()
     ]
-    (finding,) = check_allocator(report["IPAM"], members=router["Members"])
+    _, finding = check_allocator(report, list_hosts(report))
     assert str(finding.fix).endswith(command) and str(list_hosts(report)[0].fix).endswith(command)
 
 
 def test_owners_with_the_same_nickname_are_distinguished() -> None:
-    ipam = mesh_report(2, gone=["twin", "twin"])["IPAM"]
+    report = mesh_report(2, gone=["twin", "twin"])
+    ipam = report["IPAM"]
     assert ipam["Entries"]
     ipam["Entries"][0]["Peer"] = "7a:42:00:00:ff:fe"
-    assert [str(finding.fix).split()[-1] for finding in check_allocator(ipam)] == ["7a:42:00:00:ff:fe", OWNER]
+    _, *findings = check_allocator(report, ())
+    assert [str(finding.fix).split()[-1] for finding in findings] == ["7a:42:00:00:ff:fe", OWNER]
 
 
 @pytest.mark.parametrize(("host", "arguments"), [("$(reboot)", ["'$(reboot)'"]), ("-f", ["--", "-f"])])

@@ -7,11 +7,11 @@ import pytest
 from tests.advice import decided
 from tests.fakes.mesh_reports import NO_ROUTE, NO_ROUTER, failed_target, mesh_report, refused_host
 from weave_cli.base.connection_failures import Failure, FailureCode
-from weave_cli.cli.doctor.checks.connections import check_connections
 from weave_cli.cli.doctor.checks.peers import check_clocks
 from weave_cli.cli.doctor.peer_facts import PeerFacts
 from weave_cli.diagnosis.advice import advise_on_wireguard, explain_failure
 from weave_cli.diagnosis.host_states import list_hosts
+from weave_cli.diagnosis.mesh import check_connections
 
 
 @pytest.mark.parametrize(
@@ -29,7 +29,7 @@ def test_majority_decides_which_clock_is_wrong(connected: int, refused: int, rea
     router["Connections"].append(failed_target("10.0.1.0:6783", failure))
     router["RefusedHosts"] = [refused_host(f"10.0.1.{n}", failure, 9) for n in range(refused)]
     host = list_hosts(report)[0]
-    *_, finding = check_connections(router, mtu=None, underlay_mtu=1500)
+    *_, finding = check_connections(router)
     assert host.reason == finding.why == reason
     assert host.fix == finding.fix and decided(host.fix, where)
 

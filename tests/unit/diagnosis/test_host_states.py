@@ -13,13 +13,14 @@ from tests.fakes.mesh_reports import (
     refused_host,
     troubled_report,
 )
+from tests.unit.cli.doctor.checks.support import list_problems
 from weave_cli.base.connection_failures import SELF_CONNECTION, Failure, FailureCode
 from weave_cli.base.durations import describe_duration
-from weave_cli.cli.doctor.checks.connections import check_absent_hosts, check_connections, check_relayed_hosts
 from weave_cli.cli.status.host_table import draw_connections, draw_hosts
 from weave_cli.cli.status.topology import read_topology
 from weave_cli.cli.status.topology_text import draw_topology
 from weave_cli.diagnosis.host_states import GONE_AFTER_S, Host, HostCondition, list_hosts
+from weave_cli.diagnosis.mesh import check_absent_hosts, check_connections, check_relayed_hosts
 from weave_cli.router.http.metrics import metrics
 from weave_cli.router_api.report.reports import Report
 
@@ -118,8 +119,8 @@ def test_all_views_agree_on_a_host_that_does_not_respond() -> None:
     assert "-> 10.0.0.7:6783  not responding  40 s" in "".join(draw_connections(report, width=80))
     assert "host7  not responding" in "".join(draw_topology(read_topology(report), width=80, is_ascii=True))
     findings = [
-        *check_connections(report["Router"], mtu=None, underlay_mtu=1500),
-        *check_absent_hosts(report),
+        *check_connections(report["Router"]),
+        *check_absent_hosts(list_hosts(report)),
     ]
     assert [finding.message for finding in findings if "host7" in finding.message] == [
         "host7 has not responded for 40 s"
@@ -133,15 +134,15 @@ def test_local_problems_are_shown() -> None:
     report["IPAM"]["Refusal"] = "it was removed"
     headline, problem, *_ = draw_hosts(report, width=80)
     assert (
-        headline.startswith("PROBLEMS  1 of 2") and problem == "containers get no addresses: it was removed"
+        headline.startswith("PROBLEMS  1 of 2") and problem == "containers get no addresses: it was removed."
     )
 
 
 @pytest.mark.parametrize(
     ("is_line", "seconds", "states", "codes"),
     [
-        (True, 30, ["not responding", "ok"], ["connections.relay"]),
-        (True, 2, ["slow", "ok"], []),
+        (True, 30, ["not responding", "ok"], ["connections.relay warning"]),
+        (True, 2, ["slow", "ok"], ["connections.relay note"]),
         (False, 30, ["ok", "ok"], []),
     ],
     ids=["relayed", "new connection", "full mesh"],
@@ -152,7 +153,7 @@ def test_blocked_sleeve_affects_only_relayed_hosts(
     report = mesh_report(3, is_line=is_line)
     report["Router"]["Connections"][0].update({"SleeveDown": True, "Seconds": seconds})
     assert [host.state for host in list_hosts(report)] == states
-    assert [finding.code for finding in check_relayed_hosts(report)] == codes
+    assert list_problems(check_relayed_hosts(report["Router"], list_hosts(report))) == codes
 
 
 def test_relayed_host_is_slow_and_listed_once() -> None:
@@ -201,7 +202,7 @@ def test_refused_host_behind_the_address_of_a_connected_one_is_listed(label: str
 def test_silent_host_does_not_get_the_refusal_of_another_behind_its_address() -> None:
     report = troubled_report(8)
     report["Router"]["RefusedHosts"] = [refused_host("10.0.0.7", seconds=5)]
-    assert [finding.message for finding in check_absent_hosts(report)] == [
+    assert [finding.message for finding in check_absent_hosts(list_hosts(report))] == [
         "host7 has not responded for 40 s",
         "10.0.0.7 has not been connected for 5 s: it has another password",
     ]

@@ -5,9 +5,10 @@ import pytest
 from tests.advice import decided
 from tests.fakes.mesh_reports import mesh_report
 from tests.unit.cli.doctor.checks.support import list_problems
-from weave_cli.cli.doctor.checks.connections import check_connections
+from weave_cli.cli.doctor.checks.mtu import check_own_mtu
 from weave_cli.diagnosis.advice import advise_on_slowdown
 from weave_cli.diagnosis.host_states import HostCondition, list_hosts
+from weave_cli.diagnosis.mesh import check_connections
 from weave_cli.router_api.report.mesh import FallbackCode
 from weave_cli.router_api.report.mtu import MtuReport
 
@@ -34,13 +35,13 @@ def test_fragments_at_the_minimum_are_only_a_note(has_ipv6, is_explicit):
     (host,) = list_hosts(report)
     assert (host.state, str(host.fix)) == (HostCondition.OK, "")
     assert "are fragmented" in host.note
-    findings = check_connections(report["Router"], mtu=1280, underlay_mtu=1280)
+    findings = [*check_connections(report["Router"]), check_own_mtu(report["Router"], 1280, 1280)]
     assert list_problems(findings) == ["connections.mtu note", "connections.own-mtu note"]
 
 
 def test_a_higher_mtu_is_lowered_only_to_the_minimum():
     report = make_report(1400, has_ipv6=True)
-    findings = check_connections(report["Router"], mtu=1400, underlay_mtu=1280)
+    findings = [*check_connections(report["Router"]), check_own_mtu(report["Router"], 1400, 1280)]
     fixes = [str(each.fix) for each in (*list_hosts(report), *findings) if each.fix]
     assert [decided(fix).split()[0] for fix in fixes] == 3 * ["WEAVE_MTU=1280"]
 

@@ -3,8 +3,8 @@
 import pytest
 
 from tests.fakes.mesh_reports import mesh_report
-from weave_cli.cli.doctor.checks.connections import check_connections
 from weave_cli.diagnosis.host_states import list_hosts
+from weave_cli.diagnosis.mesh import check_connections
 from weave_cli.router.datapath.forwarder.sleeve_packets import path_overhead
 from weave_cli.router_api.report.mesh import FallbackCode
 from weave_cli.router_api.report.mtu import MtuReport
@@ -31,7 +31,7 @@ def advise(mtu, *paths, overlay="vxlan", ipv6=False, has_ipv6=False, narrowest=N
         KeptBy=[],
         Mismatches=[],
     )
-    findings = check_connections(router, mtu=mtu, underlay_mtu=9000)
+    findings = check_connections(router)
     (fix,) = {str(each.fix) for each in (*list_hosts(report), *findings) if each.fix}
     return fix.partition(", run: ")[2] or fix
 

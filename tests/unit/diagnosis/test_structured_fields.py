@@ -9,12 +9,12 @@ import pytest
 
 from tests.fakes.mesh_reports import mesh_report
 from weave_cli.base.connection_failures import Failure, FailureCode
-from weave_cli.cli.doctor.checks.connections import check_absent_hosts, check_connections
 from weave_cli.cli.doctor.connectivity.hosts import choose_hosts
 from weave_cli.cli.status.host_table import draw_connections, draw_hosts
 from weave_cli.cli.status.json_output import topology
 from weave_cli.diagnosis.connections import find_failure, format_failure, may_be_blocked
 from weave_cli.diagnosis.host_states import list_hosts
+from weave_cli.diagnosis.mesh import check_absent_hosts, check_connections
 from weave_cli.router.http.status_page import make_overview
 from weave_cli.router_api.report.mesh import FallbackCode
 from weave_cli.router_api.report.reports import Report
@@ -60,7 +60,7 @@ def test_host_states_come_from_the_fields(text: str) -> None:
 
 @pytest.mark.parametrize("text", _TEXTS)
 def test_findings_come_from_the_fields(text: str) -> None:
-    findings = check_connections(_report(text)["Router"], mtu=None, underlay_mtu=1500)
+    findings = check_connections(_report(text)["Router"])
     assert [(finding.verdict.label, str(finding.fix).lstrip("#").split()[:4]) for finding in findings] == [
         ("ok", []),
         ("warning", ["open", "UDP", "port", "7001"]),
@@ -75,7 +75,7 @@ def test_findings_come_from_the_fields(text: str) -> None:
     [
         lambda report: list(draw_hosts(report, width=500)),
         lambda report: list(draw_connections(report, width=500)),
-        lambda report: list(check_absent_hosts(report)),
+        lambda report: list(check_absent_hosts(list_hosts(report))),
         lambda report: choose_hosts(report, ()),
         lambda report: may_be_blocked(report["Router"]["Connections"][:3]),
         lambda report: make_overview(report, []),

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 
 from weave_cli.base.constants import PLUGIN_CONTAINER, PROXY_CONTAINER
 from weave_cli.base.errors import DockerError, HostError, RouterError, StoreError
@@ -16,6 +17,9 @@ from weave_cli.deploy.config.lost_options import find_config
 from weave_cli.deploy.config.values import collect_values, expand_values
 from weave_cli.deploy.host_state import Pending
 from weave_cli.deploy.systemd.services import find_service
+from weave_cli.diagnosis.findings import Finding
+from weave_cli.diagnosis.host_states import list_hosts
+from weave_cli.diagnosis.report_findings import list_findings
 from weave_cli.engine import lookup
 from weave_cli.engine.connection.client import Docker, open_docker
 from weave_cli.engine.container_values import OurContainer
@@ -32,7 +36,7 @@ class DockerRequiredError(Exception):
     """Ends a check that cannot continue while Docker is unreachable."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class CheckContext:
     """The input of all checks."""
 
@@ -54,6 +58,11 @@ class CheckContext:
     config_error: StoreError | None = None
     """Why the stored configuration cannot be read."""
     pending: Sequence[Pending] = ()
+
+    @cached_property
+    def findings(self) -> Sequence[Finding]:
+        """Those that follow from the report, as the other views have them."""
+        return () if self.report is None else list_findings(self.report, list_hosts(self.report))
 
     @property
     def docker(self) -> Docker:

@@ -36,7 +36,7 @@ class PeerFacts:
     responds: bool = False
     """Whether the host responds to inquiries."""
     is_limited: bool = False
-    """Whether the host has `--only-networks`. 0.9.0 does not send this key."""
+    """Whether the host has `--only-networks`."""
 
 
 def read_peers(settings: Settings) -> Iterator[PeerFacts]:

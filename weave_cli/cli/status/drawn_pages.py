@@ -12,10 +12,13 @@ from shutil import get_terminal_size
 from weave_cli.base.settings import wants_ascii
 from weave_cli.cli.output.console import has_colour
 from weave_cli.cli.status.host_table import draw_connections, draw_hosts, draw_totals
+from weave_cli.diagnosis.findings import Finding
 from weave_cli.router_api.report.reports import Report
 
 
-def draw_page(page: str, report: Report, pending: Sequence[str] | None, networks: int | None = None) -> str:
+def draw_page(
+    page: str, report: Report, pending: Sequence[Finding] | None, networks: int | None = None
+) -> str:
     """Draw the topology, the table of connections or names or, without a page, the host table.
 
     networks: the number of shared networks, if the totals are to follow the host table.

@@ -16,10 +16,10 @@ from weave_cli.cli.output.rendering import make_table, measure, render, styled
 from weave_cli.cli.output.wrapping import wrap_prose
 from weave_cli.diagnosis.connections import LIVE_STATES, find_failure, find_peer, is_self
 from weave_cli.diagnosis.encryption import describe_encryption, describe_old_password
+from weave_cli.diagnosis.findings import Finding
 from weave_cli.diagnosis.host_states import Host, HostCondition, list_hosts
-from weave_cli.diagnosis.networks import describe_with_decision, merge_problems
-from weave_cli.diagnosis.services import UNREACHABLE, describe_losses, list_services
-from weave_cli.diagnosis.summary import describe_versions, list_notes, reach_verdict
+from weave_cli.diagnosis.services import UNREACHABLE, list_services
+from weave_cli.diagnosis.summary import reach_verdict
 from weave_cli.router_api.report.mesh import ROUND_TRIP, LocalConnection
 from weave_cli.router_api.report.reports import Report
 
@@ -40,12 +40,11 @@ _STYLES: Final = {
 
 
 def draw_hosts(
-    report: Report, pending: Sequence[str] | None = (), *, width: int, colour: bool = False
+    report: Report, pending: Sequence[Finding] | None = (), *, width: int, colour: bool = False
 ) -> Iterator[str]:
     """Yield a summary line, then hosts with problems, then healthy hosts."""
     verdict = reach_verdict(report, pending)
     hosts = verdict.hosts
-    networks = merge_problems(report.get("NetworkProblems", []))
     if verdict.is_healthy:
         headline = [styled("OK", "good"), styled(verdict.summary)]
     else:
@@ -53,7 +52,7 @@ def draw_hosts(
         spare = min(width, _HEADLINE_WIDTH) - sum(map(len, headline)) - 2 * _GAP
         headline[1].pad_right(max(0, spare))
     yield from render(make_table([headline], gap=_GAP), colour=colour)
-    for problem in (*verdict.problems, *map(describe_with_decision, networks[:_MAX_PROBLEMS])):
+    for problem in verdict.problems:
         text, fix = split_fix(problem)
         yield from wrap_prose(escape_line(text), width, fix)
     healthy = [host for host in hosts if host.state is HostCondition.OK]
@@ -67,11 +66,11 @@ def draw_hosts(
         yield f"{len(rest)} more: {', '.join(dict.fromkeys(host.state for host in rest))}"
     if len(healthy) > _MAX_HEALTHY_ROWS:
         yield f"{len(healthy)} {'more' if listed else 'other'} hosts: {_describe_healthy(healthy)}"
-    for loss in describe_losses(report, hosts)[:_MAX_PROBLEMS]:
+    for loss in verdict.losses[:_MAX_PROBLEMS]:
         yield from wrap_prose(escape_line(loss), width)
     if refusing := next((host for host in hosts if host.refuses_address or host.may_have_moved), None):
         yield from wrap_prose("To fix it:", width, refusing.fix)
-    for note in filter(None, (*list_notes(hosts), describe_versions(report))):
+    for note in verdict.notes:
         yield from _draw_remark("note:", note, width)
     for subject in verdict.unchecked:
         yield from _draw_remark("not checked:", subject, width)

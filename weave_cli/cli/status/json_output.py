@@ -12,10 +12,11 @@ from weave_cli.base.errors import RouterError
 from weave_cli.base.settings import Settings
 from weave_cli.cli.output.result import Data, Output
 from weave_cli.cli.status.service_table import services_as_data
+from weave_cli.diagnosis.findings import Finding
 from weave_cli.diagnosis.host_states import list_hosts
 from weave_cli.diagnosis.limited_names import read_names
-from weave_cli.diagnosis.networks import ASK_DOCTOR, advise_on_problem, describe_problem, merge_problems
-from weave_cli.diagnosis.services import UNREACHABLE, assess_addresses, describe_losses, find_unreachable
+from weave_cli.diagnosis.networks import ASK_DOCTOR, advise_on_problem
+from weave_cli.diagnosis.services import UNREACHABLE, assess_addresses, find_unreachable
 from weave_cli.diagnosis.summary import reach_verdict
 from weave_cli.local.status import DaemonStatus, read_daemon_status, read_report
 from weave_cli.router_api.container_records import Health
@@ -34,7 +35,7 @@ if TYPE_CHECKING:
 
 
 def emit_status(
-    page: str, settings: Settings, output: Output, read_pending: Callable[[], Sequence[str] | None]
+    page: str, settings: Settings, output: Output, read_pending: Callable[[], Sequence[Finding] | None]
 ) -> bool:
     """Emit a page or the overview, and return whether the router is ready."""
     try:
@@ -55,7 +56,9 @@ def emit_status(
     return report["Ready"]
 
 
-def overview(report: Report | None, services: DaemonStatus, pending: Sequence[str] | None) -> dict[str, Any]:
+def overview(
+    report: Report | None, services: DaemonStatus, pending: Sequence[Finding] | None
+) -> dict[str, Any]:
     """Return the data of `weave status`; components that are disabled or not running are null."""
     names = None if report is None else read_names(report)
     return {
@@ -78,17 +81,16 @@ def overview(report: Report | None, services: DaemonStatus, pending: Sequence[st
     }
 
 
-def _verdict(report: Report | None, pending: Sequence[str] | None) -> dict[str, Any]:
+def _verdict(report: Report | None, pending: Sequence[Finding] | None) -> dict[str, Any]:
     if report is None:
         problem = "the router does not respond"
         return {"healthy": False, "summary": problem, "problems": [problem], "unchecked": []}
     verdict = reach_verdict(report, pending)
     hosts = (f"{host.label} is {host.state}: {host.reason}" for host in verdict.hosts if host.needs_attention)
-    networks = map(describe_problem, merge_problems(report.get("NetworkProblems", ())))
     return {
         "healthy": verdict.is_healthy,
         "summary": verdict.summary,
-        "problems": [*verdict.problems, *networks, *hosts, *describe_losses(report, verdict.hosts)],
+        "problems": [*verdict.problems, *hosts, *verdict.losses],
         "unchecked": verdict.unchecked,
     }
 

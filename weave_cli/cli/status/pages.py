@@ -11,7 +11,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import cache, partial
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from weave_cli.base.constants import SWARM_DRIVER
 from weave_cli.base.daemon_changes import CHANGE_IN_PROGRESS, is_change_in_progress
@@ -32,6 +32,9 @@ from weave_cli.router_api.network_calls import list_networks
 from weave_cli.router_api.responses import NoAllocatorError, NoDnsError
 from weave_cli.router_api.sync import STATUS_TIMEOUT_S, RouterHangsError
 
+if TYPE_CHECKING:
+    from weave_cli.diagnosis.findings import Finding
+
 #: The style of each state that ends a line in the router's pages.
 _STYLES: Final = {"established": "good", "pending": "warn", "- unreachable!": "bad"}
 _STATE: Final = re.compile(f"(?:{'|'.join(_STYLES)})(?= *$)", re.MULTILINE)
@@ -50,7 +53,7 @@ def emit_page(page: str, settings: Settings, output: Output, *, wants_details: b
     """Print a page, or the overview if `page` is empty, and return whether the router is ready."""
     is_ready = True
     hangs = False
-    read_pending = cache(partial(_describe_pending, settings))
+    read_pending = cache(partial(_check_pending, settings))
     if page == "config":
         from weave_cli.cli.status.config_page import emit_config
 
@@ -73,8 +76,8 @@ def emit_page(page: str, settings: Settings, output: Output, *, wants_details: b
     # On a terminal, the overview has these in its host table, unless the router is down.
     lacks_table = not is_ready or output.is_json or not sys.stdout.isatty()
     if page == "config" or (not page and lacks_table and not hangs):  # the comparison calls the router
-        for message in read_pending() or ():
-            problem, fix = split_fix(message)
+        for finding in read_pending() or ():
+            problem, fix = split_fix(finding.summarize())
             output.notice(Message(f"WARNING: {problem}", fix), NoticeCode.PENDING)
     if page == "connections":
         _warn_about_firewall(settings, output)
@@ -167,14 +170,14 @@ def _draw(page: str, settings: Settings, networks: int | None = None) -> str:
     from weave_cli.cli.status.drawn_pages import draw_page
 
     return draw_page(
-        page, read_report(settings, STATUS_TIMEOUT_S), [] if page else _describe_pending(settings), networks
+        page, read_report(settings, STATUS_TIMEOUT_S), [] if page else _check_pending(settings), networks
     )
 
 
-def _describe_pending(settings: Settings) -> list[str] | None:
-    from weave_cli.cli.status.pending import describe_pending
+def _check_pending(settings: Settings) -> list[Finding] | None:
+    from weave_cli.cli.status.pending import check_pending
 
-    return describe_pending(settings)
+    return check_pending(settings)
 
 
 def write_picture(settings: Settings, svg: str | None, *, wants_dot: bool) -> None:

@@ -1,4 +1,4 @@
-"""Finds the parts of the stored configuration that are not in effect, for `weave status`."""
+"""The quick ones of doctor's probes, which `weave status` also runs: Docker and the stored configuration."""
 
 from __future__ import annotations
 
@@ -6,15 +6,16 @@ from contextlib import suppress
 from typing import Final
 
 from weave_cli.base.errors import RouterError, WeaveError
-from weave_cli.base.fixes import Message
 from weave_cli.base.secret_files import DamagedFileError
 from weave_cli.base.settings import Settings, host_root
 from weave_cli.base.unix_connection import has_listener
+from weave_cli.cli.doctor.checks.stored_config import check_managed, explain_config_error, explain_pending
 from weave_cli.cli.doctor.checks.withheld_labels import check_withheld_labels
 from weave_cli.deploy.config.host_config import read_config
 from weave_cli.deploy.managed_plugin import find_ours
 from weave_cli.deploy.plugin_sockets import is_swarm_plugin_listening
 from weave_cli.deploy.systemd import services
+from weave_cli.diagnosis.findings import SEE_DOCTOR, Finding, Verdict
 from weave_cli.engine.connection.client import docker_api, open_docker
 from weave_cli.lifecycle.pending import read_pending
 from weave_cli.local.smaller_mtus import find_smaller_mtus
@@ -25,32 +26,36 @@ from weave_cli.router_api.sync import RouterClient
 _TIMEOUT_S: Final = 1.0
 
 
-def describe_pending(settings: Settings) -> list[str] | None:
-    """Return a message for each; None without access to Docker and the configuration."""
+def check_pending(settings: Settings) -> list[Finding] | None:
+    """Return the problems; None without access to Docker and the configuration."""
     try:
         if read_config() is None:
             return None
         if settings.endpoint.is_socket and not has_listener(settings.docker_socket):
-            return ["Docker is not running, so no container can start"]
+            return [_describe("docker.answers", "Docker is not running, so no container can start")]
         if host_root() is not None and services.are_installed():  # a helper container cannot reach systemd
             return None
         with docker_api(settings, "reach Docker", timeout_s=_TIMEOUT_S) as api:
             api.ping()
         client = open_docker(settings)
-        pending = read_pending(client, settings)
-        messages: list[str] = [Message(f"{item.message}. To fix it:", item.fix) for item in pending]
+        findings = list(map(explain_pending, read_pending(client, settings)))
         # The router cannot report these: only Docker knows whether their network asks for a smaller MTU.
         if find_smaller_mtus(client):
-            messages.append("some containers keep a smaller MTU and lose large datagrams; see 'weave doctor'")
-        # The managed plugin has no liveness file, because it cannot write to the host's /run.
+            message = "some containers keep a smaller MTU and lose large datagrams"
+            findings.append(_describe("containers.small-mtu", message))
+        # The router does not know the managed plugin, which cannot write to the host's /run.
         if (plugin := find_ours(client)) and plugin.is_enabled and not is_swarm_plugin_listening():
-            messages.append("the swarm plugin does not respond; see 'weave doctor'")
+            findings += check_managed(plugin, is_ready=False)
         with suppress(RouterError):  # the report tells whether the router responds
             networks = RouterClient(settings.http_address, timeout_s=_TIMEOUT_S).send(list_discovery())
-            findings = check_withheld_labels(client, networks or [])
-            messages += [f"{finding.message}; see 'weave doctor'" for finding in findings]
-        return messages
+            findings += check_withheld_labels(client, networks or [])
+        return findings
     except DamagedFileError as error:
-        return [error.message]
+        return [explain_config_error(error)]
     except (WeaveError, OSError):
         return None
+
+
+def _describe(code: str, message: str) -> Finding:
+    """For a problem whose details and fix take too long to find here."""
+    return Finding(code=code, verdict=Verdict.WARNING, message=message, fix=SEE_DOCTOR)

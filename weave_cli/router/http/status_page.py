@@ -22,9 +22,9 @@ from weave_cli.diagnosis.limited_names import describe_name_limit, read_names
 from weave_cli.diagnosis.members import describe_joining
 from weave_cli.diagnosis.mesh_lines import choose_lines
 from weave_cli.diagnosis.networks import advise_on_problem, describe_reason
-from weave_cli.diagnosis.outages import describe_outages
-from weave_cli.diagnosis.services import assess_addresses, describe_losses, find_unreachable
-from weave_cli.diagnosis.summary import describe_versions, list_notes, reach_verdict
+from weave_cli.diagnosis.outages import PAST_OUTAGES
+from weave_cli.diagnosis.services import assess_addresses, find_unreachable
+from weave_cli.diagnosis.summary import reach_verdict
 from weave_cli.net.addresses import (
     Address,
     Cidr,
@@ -95,8 +95,8 @@ def make_overview(
     about = [f"As seen from {own.label}", f"weave {report['Version']}", describe_encryption(router)]
     if "DNS" not in report:
         about.append("containers are not listed without weaveDNS")
-    notes = (*list_notes(others), describe_versions(report), describe_outages(router.get("Outages")))
-    problems = [*verdict.problems, *describe_losses(report, others)]
+    notes = (*verdict.notes, *verdict.list_messages(PAST_OUTAGES))
+    problems = [*verdict.problems, *verdict.losses]
     return {
         "own": own.key,
         "isHealthy": verdict.is_healthy,

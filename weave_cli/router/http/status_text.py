@@ -8,15 +8,15 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable
 
-from weave_cli.diagnosis.address_conflicts import describe_overlap_with_fix
+from weave_cli.diagnosis.address_conflicts import explain_overlap, list_duplicate_problems
 from weave_cli.diagnosis.allocation import describe_pause
 from weave_cli.diagnosis.daemons import describe_conflict, describe_missing_address, describe_storage
-from weave_cli.diagnosis.devices import describe_device_problems
+from weave_cli.diagnosis.devices import check_reported_devices
 from weave_cli.diagnosis.encryption import describe_old_password
 from weave_cli.diagnosis.exposures import describe_exposure
 from weave_cli.diagnosis.limited_names import read_names
 from weave_cli.diagnosis.networks import describe_with_fix, merge_problems
-from weave_cli.diagnosis.summary import describe_versions, list_duplicate_problems
+from weave_cli.diagnosis.versions import describe_versions
 from weave_cli.net.join_advice import describe_revocation
 from weave_cli.router_api.report.dns import list_live_names
 from weave_cli.router_api.report.ipam import Ipam, RingState, find_ring_state, list_owners
@@ -131,11 +131,11 @@ def _router_block(report: Report) -> str:
         *([("OnlyNetworks", ", ".join(listed))] if listed else []),
         *(("Waiting", message) for message in describe_missing_address(router)),
         *(("NameConflict", describe_conflict(conflict)) for conflict in router.get("NameConflicts", ())),
-        *(("DeviceProblem", text) for text in describe_device_problems(report.get("DeviceProblems", ()))),
+        *(("DeviceProblem", finding.summarize()) for finding in check_reported_devices(report)),
         *(("Exposed", describe_exposure(exposure)) for exposure in report.get("Exposures", ())),
         *(("NetworkProblem", describe_with_fix(problem)) for problem in networks),
         *(("Duplicate", text) for text in list_duplicate_problems(report)),
-        *(("Overlap", describe_overlap_with_fix(row)) for row in report.get("OverlappingNetworks", ())),
+        *(("Overlap", explain_overlap(row).summarize()) for row in report.get("OverlappingNetworks", ())),
         *([("Note", describe_versions(report))] if "OtherVersions" in report else []),
         *describe_old_password(router),
         *([] if router.get("IsAdmitted", True) else [("Revoked", describe_revocation(listed))]),

@@ -81,7 +81,7 @@ def test_nicknames_stay_literal_in_a_narrow_ascii_window(
 def test_command_in_a_problem_stays_on_one_line() -> None:
     report = mesh_report(2)
     report["IPAM"]["Refusal"] = "run 'weave reset --keep-config'"
-    assert "'weave reset --keep-config'" in draw_hosts(report, width=20)
+    assert "'weave reset --keep-config'." in draw_hosts(report, width=20)
 
 
 @pytest.mark.usefixtures("api")

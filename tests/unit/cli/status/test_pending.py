@@ -17,7 +17,7 @@ from weave_cli.base.settings import read_settings
 from weave_cli.cli.status import pending
 from weave_cli.cli.status.host_table import draw_hosts
 from weave_cli.cli.status.watch_screen import _fit_to_screen
-from weave_cli.deploy import plugin_sockets
+from weave_cli.deploy import managed_plugin, plugin_sockets
 from weave_cli.deploy.host_state import Pending
 
 
@@ -26,7 +26,7 @@ def test_a_hanging_swarm_plugin_is_a_problem_only_if_enabled(mocker: MockerFixtu
         mocker.patch.object(pending, name)
     for name in ("read_pending", "find_smaller_mtus"):
         mocker.patch.object(pending, name, return_value=[])
-    find_managed = mocker.patch("weave_cli.deploy.managed_plugin.find_managed", return_value=None)
+    find_managed = mocker.patch.object(managed_plugin, "find_managed", return_value=None)
     mocker.patch.object(plugin_sockets, "DIRECTORY", tmp_path)
     mocker.patch.object(plugin_sockets, "_TIMEOUT_S", 0.05)
     settings = read_settings({})
@@ -34,11 +34,13 @@ def test_a_hanging_swarm_plugin_is_a_problem_only_if_enabled(mocker: MockerFixtu
     with socket.socket(socket.AF_UNIX) as silent:
         silent.bind(str(tmp_path / "id" / SWARM_SOCKET))
         silent.listen()
-        assert pending.describe_pending(settings) == []
+        assert pending.check_pending(settings) == []
         find_managed.return_value = Mock(is_enabled=False)
-        assert pending.describe_pending(settings) == []
+        assert pending.check_pending(settings) == []
         find_managed.return_value = Mock(is_enabled=True)
-        assert pending.describe_pending(settings) == ["the swarm plugin does not respond; see 'weave doctor'"]
+        find_managed.return_value.name = "weave:swarm"
+        (finding,) = pending.check_pending(settings)
+        assert finding.message == "Docker's plugin weave:swarm is enabled but does not respond"
 
 
 @pytest.mark.parametrize("width", [20, 60, 200])
@@ -50,10 +52,10 @@ def test_a_risky_command_stays_in_its_comment(mocker: MockerFixture, width: int)
     for name in ("find_smaller_mtus", "find_ours", "check_withheld_labels"):
         mocker.patch.object(pending, name, return_value=[])
     mocker.patch.object(pending, "read_pending", return_value=[item])
-    messages = pending.describe_pending(read_settings({}))
-    assert messages == [f"network weave differs. To fix it: {item.fix}"]  # as in JSON
-    lines = list(draw_hosts(mesh_report(1), messages, width=width))
-    comments = lines[next(index for index, line in enumerate(lines) if line.endswith("it:")) + 1 :]
+    (finding,) = pending.check_pending(read_settings({}))
+    assert finding.summarize() == f"network weave differs. {item.fix}"  # as in JSON
+    lines = list(draw_hosts(mesh_report(1), [finding], width=width))
+    comments = lines[next(index for index, line in enumerate(lines) if line.endswith("differs.")) + 1 :]
     assert all(line.startswith("# ") for line in comments) and comments[-1] == f"# >>> {command}"
     watched = _fit_to_screen("", "\n".join(comments), Console(width=width, height=50)).plain
     assert all(line.startswith("# ") for line in watched.strip().splitlines())

@@ -11,6 +11,7 @@ from tests.fakes.container_reports import make_container
 from tests.fakes.mesh_reports import mesh_report, name_of
 from tests.fakes.router_http import CannedRouterApi
 from weave_cli.cli import root
+from weave_cli.cli.status import pages
 from weave_cli.diagnosis.host_states import list_hosts
 from weave_cli.diagnosis.services import describe_losses
 from weave_cli.router.http.status_page import make_overview
@@ -63,7 +64,7 @@ def _make_report(*, is_silent: bool) -> Report:
 def terminal(api: CannedRouterApi, capsys: Output, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("NO_COLOR", "1")
     monkeypatch.setenv("COLUMNS", "80")
-    monkeypatch.setattr("weave_cli.cli.status.pages._describe_pending", lambda _: [])
+    monkeypatch.setattr(pages, "_check_pending", lambda _: [])
 
 
 def _run(api: CannedRouterApi, report: Report, line: str, capsys: Output, *, is_tty: bool = True) -> str:

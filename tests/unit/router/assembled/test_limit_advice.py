@@ -6,10 +6,10 @@ import pytest
 
 from tests.unit.router.assembled.hosts import ApiError, eventually, settle
 from tests.unit.router.assembled.test_only_networks import launch_pair
-from weave_cli.cli.doctor.checks.connections import check_connections
 from weave_cli.cli.doctor.checks.leftover_services import find_leftover_services
 from weave_cli.diagnosis.host_states import list_hosts
-from weave_cli.diagnosis.summary import list_local_problems
+from weave_cli.diagnosis.mesh import check_connections
+from weave_cli.diagnosis.summary import reach_verdict
 
 _JOIN = "'weave launch --join TOKEN --only-networks edge'"
 
@@ -24,9 +24,9 @@ async def test_all_advice_to_a_revoked_host_has_its_list(mesh):
     await eventually(lambda: any(_JOIN in str(host.fix) for host in list_hosts(home.report())))
 
     report = home.report()
-    findings = check_connections(report["Router"], report["OnlyNetworks"], mtu=None, underlay_mtu=1500)
+    findings = check_connections(report["Router"], report["OnlyNetworks"])
     assert any(_JOIN in str(finding.fix) for finding in findings)
-    assert any(_JOIN in problem for problem in list_local_problems(report))
+    assert any(_JOIN in problem for problem in reach_verdict(report, ()).problems)
     assert _JOIN in await home.call("GET", "/status")
     with pytest.raises(ApiError, match=_JOIN):
         await home.invite()

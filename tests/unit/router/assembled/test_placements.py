@@ -12,7 +12,7 @@ from weave_cli.base.json_values import Json
 from weave_cli.diagnosis.host_states import list_hosts
 from weave_cli.diagnosis.placements import list_placement_problems, read_placements
 from weave_cli.diagnosis.services import list_services
-from weave_cli.diagnosis.summary import list_local_problems
+from weave_cli.diagnosis.summary import reach_verdict
 from weave_cli.router.datapath.overlay_connections import OverlayConnections
 from weave_cli.router.mesh.channels import GOSSIP_INTERVAL_S
 from weave_cli.router.mesh.gossip import Latest
@@ -363,8 +363,9 @@ async def test_status_on_both_hosts_reports_a_takeover(mesh, monkeypatch):
     lead = "host2 has taken over service db of project shop"
     for host in (old, new):
         (problem,) = list_placement_problems(host.report())
-        assert problem[:2] == ("containers.taken-over", f"{lead}, so its old copy on host1 is cut off")
-        (line,) = (line for line in list_local_problems(host.report()) if lead in line)
+        assert problem.code == "containers.taken-over"
+        assert problem.message == f"{lead}, so its old copy on host1 is cut off"
+        (line,) = (line for line in reach_verdict(host.report(), ()).problems if lead in line)
         assert all(f"weave place --force {names} &&" in line for names in ("web", "--none", "web db"))
         assert list_states(host) == {
             "shop/db@host1": "cut-off",
@@ -384,7 +385,7 @@ async def test_status_reports_a_service_with_data_that_is_placed_twice(mesh, is_
     for host in hosts:
         await place(host, make_placement("db", "web", is_declared=is_declared))
     for host in hosts:
-        (line,) = (line for line in list_local_problems(host.report()) if "project shop" in line)
+        (line,) = (line for line in reach_verdict(host.report(), ()).problems if "project shop" in line)
         assert line.startswith("service db of project shop has data, and is placed on both host1 and host2")
         assert step in line
 

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from tests.unit.router.assembled.hosts import ApiError, eventually
-from weave_cli.diagnosis.address_conflicts import list_yielding
-from weave_cli.diagnosis.summary import list_duplicate_problems, list_local_problems
+from weave_cli.diagnosis.address_conflicts import list_duplicate_problems, list_yielding
+from weave_cli.diagnosis.summary import reach_verdict
 
 
 async def take_over(heir, removed):
@@ -34,7 +34,7 @@ async def test_it_returns_by_itself_if_the_heir_no_longer_uses_its_addresses(mes
     await heir.call("DELETE", "/ip/new")
     await run_jobs_apart(heir, removed)
     await eventually(lambda: heir.reaches(removed) and removed.name in heir.list_owners())
-    assert [problem for host in hosts for problem in list_local_problems(host.report())] == []
+    assert [problem for host in hosts for problem in reach_verdict(host.report(), ()).problems] == []
     assert await removed.allocate("old") == cidr
 
 
@@ -44,7 +44,7 @@ async def test_heir_that_uses_them_must_rejoin_and_the_duplicate_is_reported(mes
     await run_jobs_apart(heir, removed)
     address = await removed.run_container("old")
     await heir.run_container("new", address=address)
-    await eventually(lambda: "run 'weave rejoin' here" in " ".join(list_local_problems(heir.report())))
+    await eventually(lambda: "run 'weave rejoin' here" in " ".join(reach_verdict(heir.report(), ()).problems))
     await asyncio.sleep(20)
     with pytest.raises(ApiError, match="run 'weave rejoin' here"):
         await heir.allocate("web")

@@ -8,7 +8,8 @@ import pytest
 from tests.documents import read_document
 from tests.unit.router.assembled.hosts import eventually
 from weave_cli.cli import root
-from weave_cli.cli.doctor.checks.connections import check_lost_services
+from weave_cli.diagnosis.host_states import list_hosts
+from weave_cli.diagnosis.mesh import check_lost_services
 from weave_cli.router.datapath.overlay_connections import OverlayConnections
 from weave_cli.router.datapath.settings import LINGER_S
 from weave_cli.router_api.compose_services import ComposeService, format_services
@@ -46,7 +47,7 @@ async def _launch(mesh, *, is_encrypted=False):
 
 
 def _list_losses(host):
-    return [finding.message for finding in check_lost_services(host.report())]
+    return [finding.message for finding in check_lost_services(host.report(), list_hosts(host.report()))]
 
 
 async def test_services_are_remembered_while_their_host_is_down(mesh, weave):

@@ -12,8 +12,9 @@ from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.mesh_reports import mesh_report
 from tests.unit.router.networks.updates import US, A
 from weave_cli.cli.doctor.checks.duplicates import explain_duplicate
+from weave_cli.diagnosis.address_conflicts import list_duplicate_problems
 from weave_cli.diagnosis.findings import Verdict
-from weave_cli.diagnosis.summary import list_duplicate_problems, reach_verdict
+from weave_cli.diagnosis.summary import reach_verdict
 from weave_cli.net.addresses import parse_address, parse_any_address, parse_cidr
 from weave_cli.net.network_definition import Definition
 from weave_cli.router.dns.records.table import RecordTable, StoredRecord
@@ -126,7 +127,7 @@ def test_a_name_from_another_host_stays_text(host):
     (duplicate,) = host.report()["DuplicateAddresses"]
     assert "\n" not in host.problems()[0] and "container a;" in host.problems()[0]
     fix = str(explain_duplicate(FakeEngine().client, duplicate, [], None).fix)
-    assert fix.startswith("# on host2: ") and "\n" not in fix
+    assert fix.startswith("# On host2, run: ") and "\n" not in fix
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from typing import Final, TypeGuard
+from typing import TypeGuard
 
 from weave_cli.base.control_socket import TcpChanges, control_socket
 from weave_cli.base.errors import UsageError
@@ -12,7 +12,6 @@ from weave_cli.base.escaping import quote_word
 from weave_cli.base.fixes import advise, decide
 from weave_cli.base.host_port import host_of, parse_host_port
 from weave_cli.base.plurals import format_count
-from weave_cli.base.settings import is_older
 from weave_cli.cli.doctor.checks.devices import read_missing_filters
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.framework.arguments import list_option_values
@@ -28,8 +27,6 @@ from weave_cli.net.proxy_listeners import parse_listen_address
 from weave_cli.router_api.report.reports import RefusedProgram
 from weave_cli.router_api.sync import RouterClient
 
-_FIRST_WITH_ADMISSION: Final = "0.11"
-
 
 def check_access(context: CheckContext) -> Iterator[Finding]:
     if _is_running(context.proxy):
@@ -37,9 +34,8 @@ def check_access(context: CheckContext) -> Iterator[Finding]:
     if _is_running(context.router):
         yield _check_api(context.router.command)
     if context.report and not context.report["Router"]["Encryption"]:
-        machines = _describe_admitted(
-            context.report["Version"], context.config.get("router", flags.ALLOW_FROM)
-        )
+        allowed = context.config.get("router", flags.ALLOW_FROM)
+        machines = "any machine with a private address" + (f", or in {allowed}," if allowed else "")
         yield note(
             "access.open-mesh",
             f"the mesh is open to {machines} that can reach port {context.report['Router']['Port']}",
@@ -66,13 +62,6 @@ def _check_only_networks(context: CheckContext, listed: Sequence[str]) -> Iterat
             why="this host will accept the first definition that any host gives it",
             fix=advise(f"run 'weave network create {name}', or correct the list with 'weave relaunch'"),
         )
-
-
-def _describe_admitted(version: str, allowed: str | None) -> str:
-    """version: that of the running router, which stays the old one until an upgrade has succeeded."""
-    if is_older(version, _FIRST_WITH_ADMISSION):
-        return "any machine"
-    return "any machine with a private address" + (f", or in {allowed}," if allowed else "")
 
 
 def _is_running(daemon: OurContainer | None) -> TypeGuard[OurContainer]:

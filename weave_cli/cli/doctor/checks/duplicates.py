@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence, Set
 from contextlib import suppress
+from dataclasses import replace
 
 from weave_cli.attach.address_fixes import advise_on_replacement, advise_on_update, find_outdated
 from weave_cli.base.constants import HOST_LINK_PREFIX, host_link
@@ -12,9 +13,8 @@ from weave_cli.base.errors import RouterError
 from weave_cli.base.fixes import advise, decide
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.diagnosis.address_conflicts import (
-    UNDECIDED,
     UNIQUE_ADDRESSES_HINT,
-    describe_duplicate,
+    explain_duplicate_address,
     list_yielding,
 )
 from weave_cli.diagnosis.address_use import AddressSource, UsedAddress
@@ -77,13 +77,12 @@ def explain_duplicate(
     local: UsedAddress | None,
     ipam: Ipam | None = None,
 ) -> Finding:
-    """Describe a duplicate from the router's report. local: this host's use of the address, if any."""
-    yielding = list_yielding(duplicate)
-    own = next((user for user in yielding if user["IsLocal"]), None)
+    """Add this host's fix to a duplicate from the report. local: this host's use of the address, if any."""
+    finding = explain_duplicate_address(duplicate)
+    own = next((user for user in list_yielding(duplicate) if user["IsLocal"]), None)
     if own is None:
-        commands = (f"on {user['NickName']}: {ASK_DOCTOR}" for user in yielding)
-        fix = advise("; ".join(commands) or UNDECIDED)
-    elif own["Container"] and (problem := find_outdated(own["Network"], problems)):
+        return finding
+    if own["Container"] and (problem := find_outdated(own["Network"], problems)):
         fix = advise_on_update(client, problem)
     elif local is not None:
         fix = advise_on_replacement(client, local, ipam, problems)
@@ -93,12 +92,7 @@ def explain_duplicate(
         fix = advise(f"give container {own['Container']} another address")
     else:
         fix = advise(f"run 'weave hide --network {own['Network']}', and expose it with the same options")
-    return failure(
-        "containers.duplicate",
-        describe_duplicate(duplicate),
-        why="connections may reach the wrong one",
-        fix=fix,
-    )
+    return replace(finding, fix=fix)
 
 
 def _check_ips(

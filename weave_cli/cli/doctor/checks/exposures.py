@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from weave_cli.base.fixes import advise
 from weave_cli.cli.doctor.checks.exposure_routing import check_admitted_hosts, check_exposed_routes
 from weave_cli.cli.doctor.checks.gateway import advise_on_forwarding
 from weave_cli.cli.doctor.checks.host_names import check_host_names
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.diagnosis.exposures import describe_exposure, name_network
-from weave_cli.diagnosis.findings import Finding, Verdict, failure, ok, warning
+from weave_cli.diagnosis.exposures import assess_exposure, name_network
+from weave_cli.diagnosis.findings import Finding, Verdict, warning
 from weave_cli.host.system.sysctls import list_disabled_forwarding
 
 
@@ -23,16 +22,9 @@ def check_exposures(context: CheckContext) -> Iterator[Finding]:
         yield from routes
         if any(finding.verdict is Verdict.FAILURE for finding in routes):
             continue  # the router's error has the same cause
-        message = f"this host has {describe_exposure(exposure)}"
+        yield assess_exposure(exposure)
         if exposure["Error"]:
-            yield failure(
-                "expose.address",
-                message,
-                why="this host cannot reach the network's containers by name",
-                fix=advise("remove the cause; the router retries every 20 s"),
-            )
             continue
-        yield ok("expose.address", message)
         for sysctl in list_disabled_forwarding(exposure["AllowFrom"]):
             yield warning(
                 "expose.forwarding",

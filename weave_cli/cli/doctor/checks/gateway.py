@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from ipaddress import IPv4Interface, ip_network
 
 from weave_cli.base.constants import DOCKER_GATEWAY_BRIDGE
@@ -11,7 +12,7 @@ from weave_cli.base.docker_service import advise_on_docker_restart, find_docker_
 from weave_cli.base.fixes import Fix, advise, decide
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.daemon_commands import format_resume
-from weave_cli.diagnosis.egress import describe_egress_fault
+from weave_cli.diagnosis.egress import explain_egress_fault
 from weave_cli.diagnosis.findings import Finding, failure, note, warning
 from weave_cli.engine import lookup
 from weave_cli.engine.api_types import NetworkDetails, NetworkMember
@@ -55,7 +56,7 @@ def check_gateway(context: CheckContext) -> Iterator[Finding]:
         )
     else:
         yield from _check_ipv6(context.client)
-    yield from map(_explain_egress_fault, sorted(faults))
+    yield from map(_add_egress_fix, sorted(faults))
     bridge = lookup.inspect_network(context.client, DOCKER_GATEWAY_BRIDGE)
     if guests := find_guest_advice(bridge):
         yield note("gateway.guests", guests.message, why=guests.why, fix=guests.fix)
@@ -74,15 +75,13 @@ def check_gateway(context: CheckContext) -> Iterator[Finding]:
         yield from _check_addresses(context.client, endpoints)
 
 
-def _explain_egress_fault(fault: EgressFault) -> Finding:
-    message = describe_egress_fault(fault)
+def _add_egress_fix(fault: EgressFault) -> Finding:
+    finding = explain_egress_fault(fault)
     if fault in (EgressFault.NAT, EgressFault.NAT6):
-        why = "replies cannot find them; a firewall script may have flushed the table"
         fix = advise_on_docker_restart(effect="Docker restores its rules only when it starts")
-        return failure("gateway.nat", message, why=why, fix=fix)
+        return replace(finding, fix=fix)
     sysctl = find_disabled_forwarding(DOCKER_GATEWAY_BRIDGE, ipv6=fault is EgressFault.FORWARDING6)
-    why = f"{sysctl} is 0, so other machines cannot reach their published ports either"
-    return failure("gateway.forwarding", message, why=why, fix=advise_on_forwarding(sysctl))
+    return replace(finding, why=f"{sysctl} is 0, so {finding.why}", fix=advise_on_forwarding(sysctl))
 
 
 def advise_on_forwarding(sysctl: str) -> Fix:

@@ -1,88 +1,56 @@
-"""Checks that the hosts agree on the MTU, and that no container is left with a smaller one."""
+"""Compares the MTU of containers with that of the host's network, and with the one that new ones get."""
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator
+from collections.abc import Iterator
 
-from weave_cli.base.fixes import NO_FIX, Fix, advise, decide
-from weave_cli.diagnosis.decisions import advise_on_fixed_mtu
+from weave_cli.base.fixes import advise
+from weave_cli.cli.doctor.context import CheckContext
+from weave_cli.diagnosis.advice import advise_on_mtu
+from weave_cli.diagnosis.connections import uses_wireguard
 from weave_cli.diagnosis.findings import Finding, note, ok, warning
-from weave_cli.diagnosis.mtu import ADJUST_CONTAINERS, find_larger_containers, is_at_minimum
+from weave_cli.diagnosis.mtu import is_at_minimum
 from weave_cli.engine.connection.client import Docker
 from weave_cli.engine.restarts.restart_advice import advise_on_restart
-from weave_cli.local.smaller_mtus import SmallerMtu
-from weave_cli.net.ipv6 import MIN_IPV6_MTU
-from weave_cli.router_api.report.mtu import MtuReport, PeerMtu
+from weave_cli.host.devices.bridge import read_bridge
+from weave_cli.host.devices.port_mtus import read_network_mtu
+from weave_cli.host.netlink.routes import read_underlay_mtu
+from weave_cli.local.smaller_mtus import SmallerMtu, find_smaller_mtus
+from weave_cli.net.overlays import IPV6_OVERHEAD, VXLAN_OVERHEAD, WIREGUARD_OVERHEAD
+from weave_cli.router_api.report.mesh import Router
 
 
-def check_agreement(mtu: MtuReport, slowed: Container[str], *, can_fragment: bool) -> Iterator[Finding]:
-    """`slowed`: the names of the peers whose connections have left the kernel for lost large packets.
+def check_mtu(context: CheckContext) -> Iterator[Finding]:
+    if context.report is None:
+        return
+    if bridge := read_bridge():
+        yield check_own_mtu(context.report["Router"], read_network_mtu(bridge.mtu), read_underlay_mtu())
+    if context.client is not None:
+        for smaller in find_smaller_mtus(context.client):
+            yield explain_smaller(context.client, smaller)
 
-    `can_fragment`: WireGuard is in use, and no path is known to drop its fragments.
-    """
-    yield from _check_low_mtu(mtu, can_fragment=can_fragment)
-    if larger := find_larger_containers(mtu):
-        if mtu["Kept"] <= mtu["Value"]:  # otherwise the check of containers names each one
-            yield warning(
-                "connections.kept-mtu",
-                larger.message,
-                why="their large packets to hosts with a lower MTU need sleeve, or are refused",
-                fix=larger.fix,
-            )
-        return  # the hosts differ until that is fixed
-    if mtu["LoweredFor"]:
-        yield ok(
-            "connections.agreed-mtu",
-            f"the hosts use an MTU of {mtu['Value']} instead of {mtu['Uplink']}, for {mtu['LoweredFor']}",
+
+def check_own_mtu(router: Router, mtu: int, underlay_mtu: int) -> Finding:
+    """`mtu` is that of the bridge and containers, `underlay_mtu` that of the device to other hosts."""
+    overhead = VXLAN_OVERHEAD
+    if uses_wireguard(router):
+        overhead += WIREGUARD_OVERHEAD
+    if any(each["Address"].startswith("[") and each["Attrs"] for each in router["Connections"]):
+        overhead += IPV6_OVERHEAD
+    needed = mtu + overhead
+    if needed <= underlay_mtu:
+        return ok("connections.own-mtu", f"container MTU {mtu}, host network MTU {underlay_mtu}")
+    if is_at_minimum(router.get("Mtu")):
+        return note(
+            "connections.own-mtu", f"the host's network is too narrow for whole packets of {mtu} bytes"
         )
-    for peer in mtu["Mismatches"]:
-        ours = _describe(mtu["Value"], is_explicit=mtu["IsExplicit"])
-        theirs = _describe(peer["Mtu"], is_explicit=peer["IsExplicit"])
-        yield (warning if peer["Name"] in slowed else note)(
-            "connections.mtu-mismatch",
-            f"this host has {ours}, but {peer['NickName']} has {theirs}",
-            why="traffic between them needs sleeve, which is slower",
-            fix=_advise(mtu, peer),
-        )
-
-
-def _check_low_mtu(mtu: MtuReport, *, can_fragment: bool) -> Iterator[Finding]:
-    value = mtu["Value"]
-    if 0 < mtu.get("Kept", 0) < mtu["Wanted"]:
-        message = f"containers on this host hold the MTU of all hosts at {value} instead of {mtu['Wanted']}"
-        yield note("connections.held-mtu", message, fix=ADJUST_CONTAINERS)
-    elif value < MIN_IPV6_MTU and mtu["LoweredFor"]:
-        yield note(
-            "connections.low-mtu",
-            f"an MTU of {value} is too low for IPv6, and may be for QUIC, also within one host",
-            why="another host has WEAVE_MTU, or containers that keep this MTU",
-            fix=advise_on_fixed_mtu(MIN_IPV6_MTU),
-        )
-    elif is_at_minimum(mtu) and not mtu["IsExplicit"] and mtu.get("Narrowest", value) < value:
-        # An explicit MTU ends the limit on the route in the tunnel, but not that of the default route.
-        helps = can_fragment and mtu["Uplink"] >= value
-        fix = advise("WireGuard in a VPN can fragment, slowly.") + advise_on_fixed_mtu(value, "On both hosts")
-        yield note(
-            "connections.narrow-path",
-            f"a path to another host has room for {mtu['Narrowest']} bytes of a container's packet",
-            why="TCP adapts, and UDP after losing one datagram; QUIC needs 1228 bytes on that path",
-            fix=fix if helps else NO_FIX,
-        )
-
-
-def _describe(mtu: int, *, is_explicit: bool) -> str:
-    return f"WEAVE_MTU={mtu}" if is_explicit else f"an MTU of {mtu}"
-
-
-def _advise(mtu: MtuReport, peer: PeerMtu) -> Fix:
-    """The host with the larger MTU has to change, unless IPv6 needs that MTU."""
-    cost, unset = "The hosts then choose the MTU themselves", "weave relaunch --unset WEAVE_MTU"
-    there = f"On {peer['NickName']}"
-    if mtu["IsExplicit"] and mtu["Value"] > peer["Mtu"]:
-        return decide(cost, unset)
-    if peer["IsExplicit"]:
-        return decide(cost, unset, when=there)
-    return advise(f"{there}, upgrade weave.") + advise_on_fixed_mtu(mtu["Value"], there)
+    return warning(
+        "connections.own-mtu",
+        f"an MTU of {mtu} needs packets of {needed} bytes between hosts, but the network device allows"
+        f" {underlay_mtu}",
+        why="large packets are fragmented or lost",
+        fix=advise_on_mtu(underlay_mtu - overhead, router),
+    )
 
 
 def explain_smaller(client: Docker, smaller: SmallerMtu) -> Finding:

@@ -13,7 +13,7 @@ from weave_cli.base.plurals import format_count
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.peer_facts import PeerFacts
 from weave_cli.diagnosis.advice import describe_skew
-from weave_cli.diagnosis.decisions import advise_on_clock, advise_on_rejoin
+from weave_cli.diagnosis.decisions import advise_on_clock
 from weave_cli.diagnosis.findings import Finding, failure, note, ok, warning
 from weave_cli.router_api.report.reports import Report
 
@@ -55,14 +55,6 @@ def check_names(context: CheckContext) -> Iterator[Finding]:
     if context.report is None:
         return
     router = context.report["Router"]
-    for copy in router.get("NameConflicts", ()):
-        yield failure(
-            "names.copy",
-            f"{copy['Copy']} is a copy of {copy['NickName']} ({copy['Original']}): both have the peer name"
-            f" {copy['Name']}",
-            why="both would allocate the same addresses, so the copy is refused",
-            fix=advise_on_rejoin(f"On {copy['Copy']}"),
-        )
     owners = defaultdict(list, {router["NickName"]: [router["Name"]]})
     for peer in context.peers:
         owners[peer.nickname].append(peer.name)

@@ -19,7 +19,6 @@ from weave_cli.cli.place import sections
 from weave_cli.cli.place.compose import HOSTS_KEY, Compose, ProjectError
 from weave_cli.cli.place.project import take_outline
 from weave_cli.diagnosis.findings import Finding, note, warning
-from weave_cli.diagnosis.placements import list_placement_problems
 from weave_cli.engine.container_values import read_labels
 from weave_cli.engine.lookup import list_container_rows
 from weave_cli.router_api.placements import Placement, read_local
@@ -31,8 +30,6 @@ _COST: Final = "Compose recreates the containers whose settings change, and remo
 def check_placements(context: CheckContext) -> Iterator[Finding]:
     if context.report is None:
         return
-    for problem in list_placement_problems(context.report):
-        yield warning(problem.code, problem.message, why=problem.why, fix=problem.fix)
     placements: tuple[Placement, ...] = ()
     if "Placements" in context.report:
         with suppress(RouterError):  # the router's own check reports that

@@ -33,12 +33,3 @@ def test_only_an_open_mesh_gets_a_note(is_encrypted, expected):
     context = make_context()
     context.report["Router"]["Encryption"] = is_encrypted
     assert list_problems(check_access(context)) == expected
-
-
-@pytest.mark.parametrize(("version", "is_limited"), [("0.10.3", False), ("0.11.0", True)])
-def test_the_note_describes_the_running_router(version, is_limited):
-    context = make_context()
-    context.report["Router"]["Encryption"] = False
-    context.report["Version"] = version
-    (finding,) = (finding for finding in check_access(context) if finding.code == "access.open-mesh")
-    assert ("private address" in finding.message) == is_limited

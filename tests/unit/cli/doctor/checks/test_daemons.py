@@ -6,12 +6,14 @@ from typing import Any
 import pytest
 from pytest_mock import MockerFixture
 
+from tests.fakes.mesh_reports import mesh_report
 from tests.unit.cli.doctor.checks.support import CONTAINER, list_problems, make_context
 from weave_cli.base.errors import StoreError
 from weave_cli.cli.doctor.checks import daemons
-from weave_cli.cli.doctor.checks.daemons import check_allocator, check_managed, check_storage
+from weave_cli.cli.doctor.checks.stored_config import check_managed
 from weave_cli.deploy.config.host_config import HostConfig
-from weave_cli.diagnosis.daemons import describe_storage
+from weave_cli.diagnosis.allocation import check_allocator
+from weave_cli.diagnosis.daemons import check_storage, describe_storage
 from weave_cli.diagnosis.findings import Verdict
 from weave_cli.engine.managed_spec import VERSION_VARIABLE, ManagedPlugin
 from weave_cli.router_api.report.ipam import Paxos
@@ -64,7 +66,12 @@ def test_managed_plugin(version: str, is_enabled: bool, is_ready: bool, expected
     [
         (None, [], [], "not needed yet"),
         ({"Elector": True, "KnownNodes": 1, "Quorum": 2}, [], [], "awaiting consensus (quorum 2, known 1)"),
-        ({"Elector": False, "KnownNodes": 0, "Quorum": 0}, [], [], "priming"),
+        (
+            {"Elector": False, "KnownNodes": 0, "Quorum": 0},
+            [],
+            [],
+            "the other hosts have not divided the range",
+        ),
         (None, [("host1", True)], [], "ready"),
         (
             None,
@@ -72,40 +79,38 @@ def test_managed_plugin(version: str, is_enabled: bool, is_ready: bool, expected
             ["somebody"],
             "containers are waiting for a free address",
         ),
-        (None, [("host2", False)], [], None),
+        (None, [("host2", False)], [], "all belong to hosts that are not connected"),
     ],
 )
 def test_allocator(
-    paxos: Paxos | None, owners: list[tuple[str, bool]], pending: list[str], state: str | None
+    paxos: Paxos | None, owners: list[tuple[str, bool]], pending: list[str], state: str
 ) -> None:
-    findings = list(
-        check_allocator(
+    report = mesh_report(1)
+    report["IPAM"] = {
+        "Paxos": paxos,
+        "Range": "10.32.0.0/12",
+        "RangeNumIPs": 1 << 20,
+        "ActiveIPs": 0,
+        "DefaultSubnet": "10.32.0.0/12",
+        "Entries": [
             {
-                "Paxos": paxos,
-                "Range": "10.32.0.0/12",
-                "RangeNumIPs": 1 << 20,
-                "ActiveIPs": 0,
-                "DefaultSubnet": "10.32.0.0/12",
-                "Entries": [
-                    {
-                        "Token": "10.32.0.0",
-                        "Size": 1 << 20,
-                        "Peer": f"7a:00:00:00:00:0{index}",
-                        "Nickname": nickname,
-                        "IsKnownPeer": is_known,
-                        "Version": 1,
-                    }
-                    for index, (nickname, is_known) in enumerate(owners)
-                ],
-                "PendingClaims": None,
-                "PendingAllocates": pending,
+                "Token": "10.32.0.0",
+                "Size": 1 << 20,
+                "Peer": f"7a:00:00:00:00:0{index}",
+                "Nickname": nickname,
+                "IsKnownPeer": is_known,
+                "Version": 1,
             }
-        )
-    )
+            for index, (nickname, is_known) in enumerate(owners)
+        ],
+        "PendingClaims": None,
+        "PendingAllocates": pending,
+    }
+    findings = list(check_allocator(report, ()))
     states = [finding.message.split(": ")[-1] for finding in findings if finding.code == "daemons.addresses"]
-    assert states == ([] if state is None else [state])
+    assert states == [state]
     assert list_problems(findings) == [
-        *(["daemons.addresses warning"] if paxos or pending else []),
+        *(["daemons.addresses warning"] if state not in ("ready", "not needed yet") else []),
         *(["daemons.unreachable-owner warning"] if ("host2", False) in owners else []),
     ]
 

@@ -6,6 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from tests.fakes.mesh_reports import mesh_report
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.doctor import runner
 from weave_cli.cli.doctor.checks import ipsec_policy
@@ -28,6 +29,7 @@ def test_a_missing_policy_is_a_note_on_a_host_with_a_password(monkeypatch, is_en
     monkeypatch.setattr(ipsec_policy, "has_guard", Mock(side_effect=[answer]))
     for name in ("read_firewall", "check_firewall", "check_unfiltered_bridges"):
         monkeypatch.setattr(runner, name, lambda _: ())
-    report = {"Router": {"Encryption": is_encrypted, "TrustedSubnets": [], "Port": 6783}}
+    report = mesh_report(1)
+    report["Router"]["Encryption"] = is_encrypted
     findings = runner.run_check("firewall", CheckContext(settings=read_settings({}), report=report))
     assert [(item.verdict, text in item.message) for item in findings] == [(Verdict.NOTE, True)] * bool(text)

@@ -8,9 +8,10 @@ from tests.advice import decided
 from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.mesh_reports import mesh_report
 from weave_cli.attach.address_fixes import format_container_restart
-from weave_cli.cli.doctor.checks.networks import check_networks, check_versions
+from weave_cli.cli.doctor.checks.networks import check_networks
 from weave_cli.cli.status.host_table import draw_hosts
 from weave_cli.diagnosis.findings import Verdict
+from weave_cli.diagnosis.versions import check_versions
 from weave_cli.router.http.status_page import make_overview
 
 
@@ -41,7 +42,7 @@ def test_the_fix_for_another_host_does_nothing_when_pasted_here() -> None:
     ]
     command = "weave doctor"
     (finding,) = check_networks(FakeEngine().client, report)
-    assert str(finding.fix) == f"# on far: {command}"
+    assert str(finding.fix) == f"# On far, run: {command}"
     headline, *lines = draw_hosts(report, width=60)
     assert "PROBLEMS  1 of 2 hosts" in headline and f"run: {command}" in " ".join(" ".join(lines).split())
     assert make_overview(report, [])["networks"][0]["problems"][0]["fix"] == command

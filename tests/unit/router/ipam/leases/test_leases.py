@@ -11,7 +11,7 @@ from tests.fakes.mesh_reports import absent_host_report
 from tests.fakes.router_disk import JournalStore
 from weave_cli.base.errors import RemoteProtocolError, UsageError
 from weave_cli.base.peer_names import PeerName
-from weave_cli.cli.doctor.checks.daemons import check_allocator
+from weave_cli.diagnosis.allocation import check_allocator
 from weave_cli.diagnosis.host_states import list_hosts
 from weave_cli.net.addresses import Range
 from weave_cli.router.ipam.leases.messages import Ballot, Kind, Lease, Message, decode_message, encode_message
@@ -86,7 +86,7 @@ def test_status_and_doctor_announce_the_removal_instead_of_rmpeer(has_majority: 
         {"Name": name, "Seconds": 600, "RemainingSeconds": 250, "HasMajority": has_majority}
     ]
     assert text in str(list_hosts(report)[0].fix)
-    assert text in str([*check_allocator(report["IPAM"])][-1].fix)
+    assert text in str([*check_allocator(report, list_hosts(report))][-1].fix)
 
 
 @pytest.mark.parametrize(

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from weave_cli.cli.doctor.checks.reserves import check_reserves
 from weave_cli.diagnosis.findings import Verdict
+from weave_cli.diagnosis.reserves import check_reserves
 
 
 @pytest.mark.parametrize(

@@ -8,8 +8,7 @@ from typing import Final
 from weave_cli.base.fixes import Safe, advise, decide, paste
 from weave_cli.base.plurals import inflect
 from weave_cli.diagnosis.findings import Finding, note, ok, warning
-from weave_cli.diagnosis.summary import is_only_owner, list_full_networks
-from weave_cli.router_api.report.ipam import Reserve, RingState, find_ring_state
+from weave_cli.router_api.report.ipam import Ipam, Reserve, RingState, find_ring_state
 from weave_cli.router_api.report.reports import Report
 
 _CODE: Final = "daemons.reserve"
@@ -29,10 +28,10 @@ def check_reserves(report: Report) -> Iterator[Finding]:
         for network in list_full_networks(ipam):
             yield warning(
                 "daemons.network-full",
-                f"all addresses of network {network} are in use",
+                f"containers get no addresses on network {network}: all are in use",
                 why="no further container can start there",
                 fix=advise("Stop a container there, or recreate the network with a larger --subnet."),
-            )
+            ).affecting(router["Name"])
         return
     empty = [reserve for reserve in reserves if not reserve["Free"]]
     if not empty:
@@ -59,3 +58,13 @@ def _describe(reserves: Sequence[Reserve]) -> str:
     noun = inflect(len(reserves), "network")
     names = ", ".join(reserve["Network"] for reserve in reserves)
     return f"this host has no addresses in reserve on {noun} {names}"
+
+
+def is_only_owner(ipam: Ipam, own_name: str) -> bool:
+    return all(entry["Peer"] == own_name for entry in ipam["Entries"] or ())
+
+
+def list_full_networks(ipam: Ipam) -> list[str]:
+    """The networks on which this host has no free address, and expects none."""
+    empty = [reserve for reserve in ipam.get("Reserves", ()) if not reserve["Free"]]
+    return [reserve["Network"] for reserve in empty if not reserve["IsRefilling"]]

@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from tests.fakes.mesh_reports import mesh_report
-from weave_cli.cli.doctor.checks.moved_hosts import check_moved_hosts
+from weave_cli.diagnosis.host_states import list_hosts
+from weave_cli.diagnosis.moved_hosts import check_moved_hosts
 
 
 @pytest.mark.parametrize(
@@ -21,10 +22,13 @@ from weave_cli.cli.doctor.checks.moved_hosts import check_moved_hosts
 def test_the_advice_drops_no_other_target(targets: list[str], commands: list[str]) -> None:
     report = mesh_report(2, dead_targets=["203.0.113.7:6783"])
     report["Router"]["Targets"] = targets
-    assert [str(finding.fix).partition(": ")[2] for finding in check_moved_hosts(report)] == commands
+    assert [
+        str(finding.fix).partition(": ")[2]
+        for finding in check_moved_hosts(report["Router"], list_hosts(report))
+    ] == commands
 
 
 def test_a_connected_target_gets_no_advice() -> None:
     report = mesh_report(2)
     report["Router"]["Targets"] = [report["Router"]["Connections"][0]["Address"]]
-    assert list(check_moved_hosts(report)) == []
+    assert list(check_moved_hosts(report["Router"], list_hosts(report))) == []

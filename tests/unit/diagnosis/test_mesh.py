@@ -12,9 +12,10 @@ from tests.fakes.mesh_reports import (
 )
 from tests.unit.cli.doctor.checks.support import list_problems
 from weave_cli.base.connection_failures import SELF_CONNECTION, Failure, FailureCode
-from weave_cli.cli.doctor.checks.connections import check_absent_hosts, check_connections
+from weave_cli.cli.doctor.checks.mtu import check_own_mtu
 from weave_cli.diagnosis.findings import Verdict
-from weave_cli.diagnosis.host_states import GONE_AFTER_S
+from weave_cli.diagnosis.host_states import GONE_AFTER_S, list_hosts
+from weave_cli.diagnosis.mesh import check_absent_hosts, check_connections
 from weave_cli.router_api.report.mesh import FallbackCode, LocalConnection, Router
 
 _LINK = mesh_report(2)["Router"]["Connections"][0]
@@ -59,20 +60,19 @@ def target(state: str, failure: Failure) -> LocalConnection:
     ],
 )
 def test_connections(connections: list[LocalConnection], expected: list[str]) -> None:
-    assert list_problems(check_connections(router(*connections), mtu=1450, underlay_mtu=1500)) == expected
+    mesh = router(*connections)
+    assert list_problems([*check_connections(mesh), check_own_mtu(mesh, 1450, 1500)]) == expected
 
 
 def test_mtu_depends_on_the_underlay_and_on_encryption() -> None:
-    assert list_problems(check_connections(router(_LINK), mtu=1450, underlay_mtu=1400)) == [
-        "connections.own-mtu warning"
-    ]
+    assert list_problems([check_own_mtu(router(_LINK), 1450, 1400)]) == ["connections.own-mtu warning"]
     tunnel = router(link(name="wireguard", mtu=1390), is_encrypted=True)
-    assert list_problems(check_connections(tunnel, mtu=1390, underlay_mtu=1500)) == []
+    assert list_problems([check_own_mtu(tunnel, 1390, 1500)]) == []
 
 
 def test_sleeve_is_expected_with_encryption_and_without_wireguard() -> None:
     encrypted = router(sleeve(FallbackCode.NOT_ENCRYPTED), is_encrypted=True)
-    assert list_problems(check_connections(encrypted, mtu=None, underlay_mtu=1500)) == []
+    assert list_problems(check_connections(encrypted)) == []
 
 
 @pytest.mark.parametrize(
@@ -91,7 +91,7 @@ def test_sleeve_is_expected_with_encryption_and_without_wireguard() -> None:
 )
 def test_vxlan_errors_have_a_fix(code: FallbackCode, fields: dict[str, int], fix: str) -> None:
     narrow = router(sleeve(code, mtu=838, **fields))
-    (finding,) = (entry for entry in check_connections(narrow, mtu=838, underlay_mtu=1500) if entry.fix)
+    (finding,) = (entry for entry in check_connections(narrow) if entry.fix)
     assert not finding.fix.commands and fix in str(finding.fix)
 
 
@@ -116,7 +116,7 @@ def test_vxlan_errors_have_a_fix(code: FallbackCode, fields: dict[str, int], fix
     ],
 )
 def test_connection_errors_have_a_fix(failure: Failure, fix: str) -> None:
-    findings = check_connections(router(target("failed", failure)), mtu=None, underlay_mtu=1500)
+    findings = check_connections(router(target("failed", failure)))
     assert [str(finding.fix) for finding in findings if finding.fix] == [fix]
 
 
@@ -142,11 +142,18 @@ def test_connection_errors_have_a_fix(failure: Failure, fix: str) -> None:
 def test_absent_host_is_explained(
     seconds: int, refusal: Failure | None, verdict: Verdict, message: str
 ) -> None:
-    (finding,) = check_absent_hosts(absent_host_report(seconds=seconds, refusal=refusal))
+    (finding,) = check_absent_hosts(list_hosts(absent_host_report(seconds=seconds, refusal=refusal)))
     assert (finding.verdict, finding.message) == (verdict, message)
     assert ("weave rmpeer host7" in str(finding.fix)) == (verdict is Verdict.WARNING)
 
 
 def test_dialed_host_is_left_to_check_connections_until_it_is_gone() -> None:
-    assert list(check_absent_hosts(absent_host_report(failure=NO_RESPONSE))) == []
-    assert len(list(check_absent_hosts(absent_host_report(failure=NO_RESPONSE, seconds=GONE_AFTER_S)))) == 1
+    assert list(check_absent_hosts(list_hosts(absent_host_report(failure=NO_RESPONSE)))) == []
+    assert (
+        len(
+            list(
+                check_absent_hosts(list_hosts(absent_host_report(failure=NO_RESPONSE, seconds=GONE_AFTER_S)))
+            )
+        )
+        == 1
+    )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from weave_cli.cli.doctor.checks.shortcut import check_shortcut
+from weave_cli.diagnosis.shortcut import check_shortcut
 from weave_cli.router_api.report.shortcut import ShortcutObstacle
 
 

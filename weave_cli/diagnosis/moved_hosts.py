@@ -2,23 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from weave_cli.base.escaping import quote_argument
 from weave_cli.base.fixes import decide
 from weave_cli.base.host_port import join_host_port, split_host_port
 from weave_cli.diagnosis.findings import Finding, note
-from weave_cli.diagnosis.host_states import HostCondition, list_hosts
-from weave_cli.router_api.report.reports import Report
+from weave_cli.diagnosis.host_states import Host, HostCondition
+from weave_cli.router_api.report.mesh import Router
 
 
-def check_moved_hosts(report: Report) -> Iterator[Finding]:
+def check_moved_hosts(router: Router, hosts: Sequence[Host]) -> Iterator[Finding]:
     """Add a note for each missing host whose IP address is a target. Names are resolved again anyway."""
-    router = report["Router"]
     targets = router["Targets"] or ()
     missing = {
         host.address: host.label
-        for host in list_hosts(report)
+        for host in hosts
         if host.state in (HostCondition.NOT_RESPONDING, HostCondition.GONE)
         if host.is_silent or not host.is_in_mesh
     }
