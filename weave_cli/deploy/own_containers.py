@@ -33,7 +33,7 @@ from weave_cli.deploy.specs import (
     Mount,
 )
 from weave_cli.deploy.tar_streams import add_member
-from weave_cli.engine.connection.client import Docker, docker_errors, ignoring_error, read_info
+from weave_cli.engine.connection.client import Docker, docker_errors, ignoring_error, read_info, read_once
 from weave_cli.engine.connection.errors import QueryError
 from weave_cli.engine.connection.support import SNAP_REMEDY, is_snap
 from weave_cli.engine.lookup import list_container_rows
@@ -221,9 +221,12 @@ def read_volume_path(volume: Mapping[str, Any]) -> str:
 
 
 def inspect_volume(client: Docker, name: str) -> dict[str, Any] | None:
-    with docker_errors(f"inspect volume {name}"), suppress(NotFound):
-        return dict(client.api.inspect_volume(name))
-    return None
+    def query() -> dict[str, Any] | None:
+        with docker_errors(f"inspect volume {name}"), suppress(NotFound):
+            return dict(client.api.inspect_volume(name))
+        return None
+
+    return read_once(client, f"volume {name}", query)
 
 
 def _nonrecursive_mount(client: Docker, mount: Mount) -> DockerMount:

@@ -22,11 +22,12 @@ from weave_cli.base.busy_containers import note_busy
 from weave_cli.base.constants import SWARM_DRIVER
 from weave_cli.base.errors import DockerError
 from weave_cli.base.settings import Settings
-from weave_cli.engine.connection.client import Docker, docker_api
+from weave_cli.engine.connection.client import Docker, DockerSnapshot, docker_api, read_once
 from weave_cli.engine.connection.errors import QueryError, UnexpectedResponseError
 from weave_cli.engine.connection.sdk import send_request
 from weave_cli.engine.container_values import (
     SHORT_ID_LENGTH,
+    STOPPED_STATUSES,
     OurContainer,
     RunningContainer,
     is_wrapper,
@@ -67,22 +68,28 @@ class Inspected(NamedTuple):
 
 
 def _inspect(
-    docker: Docker | Settings, what: str, read: Callable[[APIClient], object]
+    docker: Docker | Settings, what: str, read: Callable[[APIClient], object], variant: str = ""
 ) -> dict[str, Any] | None:
     """Return the object that `read` inspects; None if it does not exist, or if its name is empty."""
-    with docker_api(docker, f"inspect {what}") as api, suppress(NotFound, NullResource):
-        if not isinstance(details := read(api), dict):
-            raise UnexpectedResponseError(json.dumps(details))
-        return details
-    return None
+
+    def query() -> dict[str, Any] | None:
+        with docker_api(docker, f"inspect {what}") as api, suppress(NotFound, NullResource):
+            if not isinstance(details := read(api), dict):
+                raise UnexpectedResponseError(json.dumps(details))
+            return details
+        return None
+
+    return read_once(docker, what + variant, query)
 
 
-def _list(docker: Docker | Settings, what: str, read: Callable[[APIClient], object]) -> list[Any]:
-    """Return the rows that `read` lists."""
+def _list(
+    docker: Docker | Settings, what: str, read: Callable[[APIClient], object], variant: str = ""
+) -> list[Any]:
+    """Return the rows that `read` lists. `variant` tells a snapshot's queries for the same `what` apart."""
     with docker_api(docker, f"list {what}") as api:
-        if not isinstance(rows := read(api), list):
+        if not isinstance(rows := read_once(docker, what + variant, partial(read, api)), list):
             raise UnexpectedResponseError(json.dumps(rows))
-        return rows
+        return list(rows)
 
 
 def _inspect_container(
@@ -112,12 +119,33 @@ def inspect_rows(
 ) -> Inspected:
     """Inspect the containers in these rows of `docker ps`, and pass the busy ones to `note_busy`."""
     by_id = {row["Id"]: row for row in rows}
-    probe = partial(inspect_container, docker, _UNUSED_ID)
-    results = inspect_each(partial(inspect_listed, docker), by_id, probe, limit_s)
+    if isinstance(docker, DockerSnapshot):
+        results = _inspect_into(docker, by_id, limit_s)
+    else:
+        results = _inspect_responsive(docker, by_id, limit_s)
     busy = [row for key, row in by_id.items() if key not in results]
     for row in busy:
         note_busy(row["Id"], read_row_name(row) or row["Id"][:12])
     return Inspected(list(filter(None, results.values())), busy)
+
+
+def _inspect_responsive(
+    docker: Docker | Settings, ids: Iterable[str], limit_s: float
+) -> dict[str, ContainerDetails | None]:
+    probe = partial(inspect_container, docker, _UNUSED_ID)
+    return inspect_each(partial(inspect_listed, docker), ids, probe, limit_s)
+
+
+def _inspect_into(
+    snapshot: DockerSnapshot, ids: Iterable[str], limit_s: float
+) -> dict[str, ContainerDetails | None]:
+    """Add the containers that the snapshot lacks. It waits only once for one that is busy."""
+    keys = {each: f"container {each}" for each in ids if each not in snapshot.busy}
+    if new := [each for each, key in keys.items() if key not in snapshot.results]:
+        results = _inspect_responsive(snapshot.live, new, limit_s)
+        snapshot.results |= {keys[each]: details for each, details in results.items()}
+        snapshot.busy |= set(new) - results.keys()
+    return {each: snapshot.results[key] for each, key in keys.items() if each not in snapshot.busy}
 
 
 def inspect_listed(docker: Docker | Settings, container_id: str) -> ContainerDetails | None:
@@ -147,7 +175,10 @@ def list_container_rows(
 ) -> list[ContainerRow]:
     """Return the rows of `docker ps`, newest first. `all` includes stopped containers."""
     lists = _to_lists(filters or {})
-    return _list(docker, "containers", lambda api: api.containers(all=all, filters=lists))
+    if isinstance(docker, DockerSnapshot) and not (all or lists):  # so that the two lists agree
+        rows = list_container_rows(docker, all=True)
+        return [row for row in rows if row["State"] not in (*STOPPED_STATUSES, "removing")]
+    return _list(docker, "containers", lambda api: api.containers(all=all, filters=lists), f" {all} {lists}")
 
 
 def find_container_row(docker: Docker | Settings, name: str) -> ContainerRow | None:
@@ -168,7 +199,10 @@ def list_newest_rows(
 ) -> list[ContainerRow]:
     """Return the rows of `docker ps --last COUNT`, which include stopped containers."""
     lists = _to_lists(filters)
-    return _list(docker, "containers", lambda api: api.containers(all=True, limit=count, filters=lists))
+    variant = f" {count} {lists}"
+    return _list(
+        docker, "containers", lambda api: api.containers(all=True, limit=count, filters=lists), variant
+    )
 
 
 def _to_lists(filters: Mapping[str, str | Sequence[str]]) -> dict[str, Any]:
@@ -236,7 +270,7 @@ def inspect_image(docker: Docker | Settings, name: str, *, platform: str = "") -
     if not platform:
         return _inspect(docker, f"image {name}", lambda api: api.inspect_image(name))
     path = f"/images/{quote(name, safe=':@/')}/json?platform={quote(platform)}"
-    return _inspect(docker, f"image {name}", lambda api: send_request(api, "GET", path).json())
+    return _inspect(docker, f"image {name}", lambda api: send_request(api, "GET", path).json(), platform)
 
 
 def has_image(docker: Docker | Settings, name: str) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 from tests.unit.formats.format import RECORD
-from weave_cli.cli.doctor.actions import _to_json
+from weave_cli.cli.doctor.connectivity.actions import _to_json
 from weave_cli.cli.doctor.connectivity.results import Loss, ProbeResult, TargetResult
 from weave_cli.router.discovery.catalog import merge_listings
 from weave_cli.router.discovery.messages import ListedContainer, Listing, Topic

@@ -23,6 +23,7 @@ from weave_cli.deploy.observation import find_component
 from weave_cli.deploy.state_files import has_state
 from weave_cli.deploy.systemd.service_units import DROP_IN, SERVICE_STATE
 from weave_cli.diagnosis.findings import Verdict
+from weave_cli.host.system import network_managers
 from weave_cli.host.system.systemd import UNITS
 from weave_cli.lifecycle import host_setup
 
@@ -48,7 +49,7 @@ def real_files(machine, monkeypatch):
     monkeypatch.setattr(
         "weave_cli.deploy.config.host_config.CONFIG_DIRECTORY", CONFIG_FILE.rpartition("/")[0]
     )
-    monkeypatch.setattr("weave_cli.host.system.network_managers._reload", lambda *_: None)
+    monkeypatch.setattr(network_managers, "_reload", lambda *_: None)
     monkeypatch.setattr(socket, "gethostname", lambda: "old")
     monkeypatch.setattr(
         "tests.fakes.docker_client._Api.create_host_config",

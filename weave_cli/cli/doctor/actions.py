@@ -1,24 +1,22 @@
-"""Runs `weave doctor` and `weave connectivity test`, and prints their results."""
+"""Runs `weave doctor`, and prints its results."""
 
 from __future__ import annotations
 
 import sys
 import time
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from collections.abc import Iterator
+from typing import Final
 
 from weave_cli.base.clock import read_steady
 from weave_cli.base.daemon_changes import CHANGE_IN_PROGRESS, is_change_in_progress, read_change_stamp
 from weave_cli.base.error_codes import ExitStatus
 from weave_cli.base.reporter import Reporter
 from weave_cli.base.settings import Settings
-from weave_cli.cli.doctor.connectivity.results import TargetResult
-from weave_cli.cli.doctor.connectivity.runner import run_test
+from weave_cli.cli.doctor.remote_notice import say_where_to_run
 from weave_cli.cli.doctor.runner import run_checks
-from weave_cli.cli.framework.location import find_remote_host
 from weave_cli.cli.framework.output_options import get_output
-from weave_cli.cli.framework.session import docker_session, root_session
+from weave_cli.cli.framework.session import root_session
 from weave_cli.cli.output.console import paint
 from weave_cli.cli.output.wrapping import wrap, wrap_fix
 from weave_cli.diagnosis.findings import Findings, Verdict, find_worst
@@ -65,7 +63,7 @@ def doctor(*, wait: float | None, verbose: bool) -> int:
     text = "".join(f"{line}\n" for line in lines)
     get_output().emit("Findings", {"verdict": worst.label, "findings": rows}, text=text)
     if any(row["mend"] for row in rows):
-        _say_where_to_run(settings)
+        say_where_to_run(settings)
     return _EXIT_STATUSES.get(worst, ExitStatus.SUCCESS)
 
 
@@ -81,12 +79,6 @@ def _run_between_changes(settings: Settings, reporter: Reporter) -> Findings:
         if stamp == read_change_stamp() or find_worst(results) <= Verdict.NOTE:
             break
     return results
-
-
-def _say_where_to_run(settings: Settings) -> None:
-    """Only `weave` and `docker` follow DOCKER_HOST. Any other command would change the user's own machine."""
-    if host := find_remote_host(settings):
-        get_output().notice(f"Run these commands in a shell on {host}, where Docker runs.")
 
 
 def format_findings(results: Findings, *, fold: bool = False) -> Iterator[str]:
@@ -114,53 +106,3 @@ def format_findings(results: Findings, *, fold: bool = False) -> Iterator[str]:
         f"{count} {verdict.label}{'s' if count > 1 and verdict is not Verdict.OK else ''}"
         for verdict, count in sorted(counts.items(), reverse=True)
     )
-
-
-def connectivity(*, hosts: tuple[str, ...] | None) -> int:
-    with docker_session() as (docker, settings, progress):
-        results = run_test(docker, settings, progress, requested=hosts)
-    text = "".join(f"{line}\n" for line in format_results(results))
-    get_output().emit("Connectivity", {"targets": list(map(_to_json, results))}, text=text)
-    if any(result.loss for result in results):
-        _say_where_to_run(settings)
-        return ExitStatus.BROKEN
-    return ExitStatus.WARNINGS if any(result.notice for result in results) else ExitStatus.SUCCESS
-
-
-def _to_json(result: TargetResult) -> dict[str, Any]:
-    loss = result.loss and {
-        "leg": result.loss.leg,
-        "reason": result.loss.reason,
-        "mend": str(result.loss.fix),
-    }
-    return {
-        "host": result.host,
-        "address": result.address,
-        "probes": [
-            {"probe": probe.probe, "passed": probe.passed, "detail": probe.detail} for probe in result.probes
-        ],
-        "loss": loss,
-        "notice": result.notice,
-        "network": result.network,
-        "skipped": result.skipped,
-    }
-
-
-def format_results(results: Sequence[TargetResult]) -> Iterator[str]:
-    for result in results:
-        where = f" at {result.address}" if result.address else ""
-        if result.network:
-            where += f" on network {result.network}"
-        yield paint(f"{result.host or 'this host'}{where}", "strong")
-        for probe in result.probes:
-            verdict = paint("ok    ", "good") if probe.passed else paint("FAILED", "failed")
-            yield wrap(f"  {verdict} {probe.probe:<9} ", probe.detail)
-        if result.skipped:
-            yield wrap("  not tested: ", result.skipped)
-        if result.loss is not None:
-            yield wrap(f"  lost at {paint(result.loss.leg, 'strong')}: ", result.loss.reason)
-            yield wrap_fix("  check: ", result.loss.fix)
-        if result.notice:
-            yield wrap(f"  {paint('WARNING', 'warn')} ", result.notice)
-    failed = sum(result.loss is not None for result in results)
-    yield f"{failed} of {len(results)} FAILED" if failed else f"all {len(results)} ok"

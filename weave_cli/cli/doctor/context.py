@@ -21,7 +21,7 @@ from weave_cli.diagnosis.findings import Finding
 from weave_cli.diagnosis.host_states import list_hosts
 from weave_cli.diagnosis.report_findings import list_findings
 from weave_cli.engine import lookup
-from weave_cli.engine.connection.client import Docker, open_docker
+from weave_cli.engine.connection.client import Docker, DockerSnapshot, open_docker
 from weave_cli.engine.container_values import OurContainer
 from weave_cli.engine.managed_spec import ManagedPlugin
 from weave_cli.lifecycle.pending import read_pending
@@ -44,7 +44,7 @@ class CheckContext:
     report: Report | None
     """The router's report; None if the router is unreachable."""
     client: Docker | None = None
-    """The Docker client; None if Docker is unreachable; docker_error then has the reason."""
+    """The snapshot of Docker that all checks read; None if Docker is unreachable (see docker_error)."""
     docker_error: DockerError | None = None
     router: OurContainer | None = None
     plugin: OurContainer | None = None
@@ -120,13 +120,13 @@ def read_context(settings: Settings) -> CheckContext:
     router = _find_service(settings.router_container)
     plugin = _find_service(PLUGIN_CONTAINER)
     proxy = None
-    client = None
+    client: Docker | None = None
     docker_error = None
     managed = None
     pending: Sequence[Pending] = ()
     report, router_hangs = _read_report(settings)
     try:
-        client = open_docker(settings)
+        client = DockerSnapshot(open_docker(settings))
         router = router or lookup.find_our_container(client, settings.router_container)
         plugin = plugin or lookup.find_our_container(client, PLUGIN_CONTAINER)
         proxy = lookup.find_our_container(client, PROXY_CONTAINER)
@@ -156,10 +156,13 @@ def read_context(settings: Settings) -> CheckContext:
     )
 
 
-def refresh_report(context: CheckContext) -> CheckContext:
-    """Read the router's report again, unless the router has not responded the first time."""
+def refresh_context(context: CheckContext) -> CheckContext:
+    """Take a new snapshot, and read the report again unless the router has not responded the first time."""
     report = context.report and _read_report(context.settings)[0]
-    return replace(context, report=report) if report else context
+    client = context.client
+    if isinstance(client, DockerSnapshot):
+        client = DockerSnapshot(client.live)
+    return replace(context, client=client, report=report or context.report)
 
 
 def _find_service(name: str) -> OurContainer | None:

@@ -26,7 +26,7 @@ from weave_cli.cli.doctor.checks.networks import check_networks
 from weave_cli.cli.doctor.checks.plugin import check_plugin
 from weave_cli.cli.doctor.checks.resolvers import check_resolvers
 from weave_cli.cli.doctor.checks.unfiltered_bridges import check_unfiltered_bridges
-from weave_cli.cli.doctor.context import CheckContext, DockerRequiredError, read_context, refresh_report
+from weave_cli.cli.doctor.context import CheckContext, DockerRequiredError, read_context, refresh_context
 from weave_cli.cli.doctor.firewall_facts import read_firewall
 from weave_cli.cli.output.console import BUG_HINT, describe_bug, print_bug
 from weave_cli.diagnosis.findings import Finding, Findings, Verdict, combine, failure, note
@@ -90,7 +90,7 @@ def _confirm_problems(results: dict[str, list[Finding]], context: CheckContext) 
         if not doubtful:
             return
         time.sleep(_REPEAT_DELAY_S)
-        context = refresh_report(context)
+        context = refresh_context(context)
         for name in tuple(doubtful):
             before = _list_problems(results[name])
             codes = {code for code, _ in before}

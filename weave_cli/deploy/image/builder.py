@@ -8,7 +8,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from typing import Literal
 
-from docker.errors import APIError, ImageNotFound
+from docker.errors import APIError
 from docker.models.images import Image
 
 from weave_cli.base.constants import CONTENT_LABEL, IMAGE_REPOSITORY, image_name
@@ -27,7 +27,7 @@ from weave_cli.deploy.image.recipe import (
 )
 from weave_cli.deploy.image.tarball import tar_chunks
 from weave_cli.engine.connection.client import Docker, docker_errors
-from weave_cli.engine.lookup import find_image_id, inspect_rows, list_container_rows
+from weave_cli.engine.lookup import find_image_id, inspect_image, inspect_rows, list_container_rows
 
 #: stale: built from a different installation. aged: system libraries have been updated since the build.
 ImageState = Literal["missing", "stale", "aged", "current"]
@@ -45,14 +45,12 @@ def find_image(client: Docker, *, is_local: bool = False) -> ImageState:
     is_local: the installation is on Docker's host, so a helper container can check its libraries too.
     Raises DockerError, or HostError if no image can be built on this host.
     """
-    with docker_errors("look up the image"):
-        try:
-            image = client.images.get(image_name())
-        except ImageNotFound:
-            return "missing"
-    if image.labels.get(CONTENT_LABEL) != content_id():
+    if (image := inspect_image(client, image_name())) is None:
+        return "missing"
+    labels = (image.get("Config") or {}).get("Labels") or {}
+    if labels.get(CONTENT_LABEL) != content_id():
         return "stale"
-    return "aged" if _has_old_libraries(image.labels, is_local=is_local) else "current"
+    return "aged" if _has_old_libraries(labels, is_local=is_local) else "current"
 
 
 def restore_image(client: Docker) -> bool:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
 from http import HTTPStatus
-from typing import Any, Final
+from threading import RLock
+from typing import Any, Final, TypeVar, cast
 
 import requests
 from docker import APIClient
@@ -37,6 +38,8 @@ _QUERY_TIMEOUT_S: Final = 60.0
 _MIN_API_VERSION: Final = "1.24"
 _TOO_OLD_HINT: Final = f"weave needs Docker Engine {MIN_ENGINE_VERSION} or newer."
 
+_T = TypeVar("_T")
+
 
 class Docker:
     """An engine with a negotiated API version, as returned by `open_docker`.
@@ -64,13 +67,46 @@ class Docker:
 
     def version(self) -> dict[str, Any]:
         with docker_errors("query the Docker engine"):
-            return dict(self.api.version())
+            return dict(read_once(self, "version", self.api.version))
 
     def read_log(self, container_id: str, *, tail: int) -> bytes:
         """Return the end of a container's log; empty if the container does not exist."""
         with docker_errors(f"read the log of container {container_id}"), suppress(NotFound):
             return bytes(self.api.logs(container_id, tail=tail))
         return b""
+
+
+class DockerSnapshot(Docker):
+    """A client whose queries each reach Docker once, for a command that only examines the host.
+
+    The functions of engine/lookup.py and `read_info` keep returning their first result.
+    """
+
+    def __init__(self, live: Docker) -> None:
+        self.live = live
+        self.settings = live.settings
+        self.api_version = live.api_version
+        self.api = live.api
+        self.images = live.images
+        self.results: dict[str, Any] = {}
+        #: The IDs of the containers that were locked.
+        self.busy: set[str] = set()
+        self.lock = RLock()
+
+
+def read_once(docker: Docker | Settings, key: str, query: Callable[[], _T]) -> _T:
+    """Return the result of the query, or the one that a snapshot has for this key. Errors are not kept."""
+    if not isinstance(docker, DockerSnapshot):
+        return query()
+    with docker.lock:
+        if key not in docker.results:
+            docker.results[key] = query()
+        return cast(_T, docker.results[key])
+
+
+def get_live(client: Docker) -> Docker:
+    """Return a client that sees changes, for confirming what a snapshot has shown."""
+    return client.live if isinstance(client, DockerSnapshot) else client
 
 
 def open_docker(settings: Settings) -> Docker:
@@ -130,7 +166,7 @@ def _read_versions(api: APIClient) -> tuple[str, str]:
 def read_info(docker: Docker | Settings, *, timeout_s: float = _QUERY_TIMEOUT_S) -> dict[str, Any]:
     """Return /info; empty if it is refused, as by an authorization plugin. Raises DockerError."""
     with docker_api(docker, "query the Docker engine", timeout_s=timeout_s) as api, suppress(APIError):
-        if isinstance(info := api.info(), dict):
+        if isinstance(info := read_once(docker, "info", api.info), dict):
             return info
     return {}
 
@@ -231,7 +267,7 @@ class EngineFacts:
 
 def read_engine_facts(client: Docker) -> EngineFacts:
     with docker_errors("query the Docker engine"):
-        info = client.api.info()
+        info = read_once(client, "info", client.api.info)
     swarm = info.get("Swarm") or {}
     return EngineFacts(
         version=str(info.get("ServerVersion") or ""),

@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import socket
 import struct
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address, ip_address
@@ -18,7 +18,10 @@ from typing import Final, Literal
 from weave_cli.base.host_text import read_rows
 from weave_cli.base.processes import PROC, list_open_files, list_processes, read_name
 from weave_cli.host.netlink.ip_sockets import pack_ip
+from weave_cli.host.netlink.socket_diag import list_tcp_peers
 from weave_cli.net.addresses import is_ipv6
+
+ListFiles = Callable[[Path], set[str]]
 
 #: Returned for a socket without a visible process.
 INVISIBLE_OWNER: Final = "a process that is not visible from here"
@@ -68,9 +71,14 @@ class Owner:
         return f"{self.name} (pid {self.pid})"
 
 
-def find_owner(protocol: Literal["tcp", "udp"], port: int, address: str | None = None) -> Owner | None:
-    """Return the listening process; None if there is none or it is not visible."""
-    return find_socket_owner(set(_listening_inodes(protocol, port, address, PROC)))
+def find_owner(
+    protocol: Literal["tcp", "udp"], port: int, address: str | None, list_files: ListFiles
+) -> Owner | None:
+    """Return the listening process; None if there is none or it is not visible.
+
+    list_files: `list_open_files`, which a caller with several ports can cache.
+    """
+    return find_socket_owner(set(_listening_inodes(protocol, port, address, PROC)), PROC, list_files)
 
 
 def read_sockets(protocol: str, proc: Path = PROC) -> Iterator[list[str]]:
@@ -116,14 +124,16 @@ def format_as_in_proc(ip: str) -> str:
     return "".join(f"{word:08X}" for word in memoryview(pack_ip(ip)).cast("I"))
 
 
-def find_socket_owner(inodes: set[str], proc: Path = PROC) -> Owner | None:
+def find_socket_owner(
+    inodes: set[str], proc: Path = PROC, list_files: ListFiles = list_open_files
+) -> Owner | None:
     """Return the first process that has one of the sockets open; None if no such process is visible."""
     if not inodes:
         return None
     wanted = {f"socket:[{inode}]" for inode in inodes}
     for process in list_processes(proc):
         with suppress(OSError):  # it has exited
-            if wanted & list_open_files(process):
+            if wanted & list_files(process):
                 return Owner(read_name(process), int(process.name))
     return None
 
@@ -134,8 +144,12 @@ def read_remote_addresses() -> set[IPv4Address]:
     Neighbours include those that never responded. Closed connections stay listed for a minute (TIME_WAIT).
     """
     neighbours = read_rows("/proc/thread-self/net/arp")[1:]
+    return {*(IPv4Address(row[0]) for row in neighbours), *_read_tcp_peers()}
+
+
+def _read_tcp_peers() -> set[IPv4Address]:
+    with suppress(OSError):
+        return list_tcp_peers()
+    # This is much slower: the time grows with the machine's memory, even in a namespace without sockets.
     peers = (columns[_REMOTE].partition(":")[0].removeprefix(V4_MAPPED) for columns in read_sockets("tcp"))
-    return {
-        *(IPv4Address(row[0]) for row in neighbours),
-        *(IPv4Address(socket.ntohl(int(peer, 16))) for peer in peers if len(peer) == 8),
-    }
+    return {IPv4Address(socket.ntohl(int(peer, 16))) for peer in peers if len(peer) == 8}

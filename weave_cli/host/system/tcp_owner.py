@@ -2,13 +2,7 @@
 
 from __future__ import annotations
 
-import socket
-import struct
-from contextlib import suppress
-from typing import Final
-
-from weave_cli.host.netlink.ip_sockets import family_of, pack_ip
-from weave_cli.host.netlink.netlink_socket import request
+from weave_cli.host.netlink.socket_diag import find_tcp_socket
 from weave_cli.host.system.listeners import (
     V4_MAPPED,
     Owner,
@@ -17,22 +11,12 @@ from weave_cli.host.system.listeners import (
     read_sockets,
 )
 
-# linux/sock_diag.h and linux/inet_diag.h
-_SOCK_DIAG: Final = 4
-_BY_FAMILY: Final = 20
-_ALL: Final = 0xFFFFFFFF
-#: The start of inet_diag_req_v2, and its inet_diag_sockid: ports, addresses, interface and cookie.
-_REQUEST: Final = struct.Struct("=BBBxI")
-_SOCKET: Final = struct.Struct("!HH16s16s4xII")
-#: The state, user ID and inode in inet_diag_msg. The socket and three numbers lie in between.
-_RESPONSE: Final = struct.Struct("=xB2x48x12xII")
-_LISTENING: Final = 10
-
 # Columns of /proc/net/tcp[6].
 _LOCAL = 1
 _STATE = 3
 _UID = 7
 _INODE = 9
+_LISTENING = 10  # a state
 
 
 def find_tcp_owner(client: tuple[str, int], server: tuple[str, int]) -> int | None:
@@ -40,7 +24,7 @@ def find_tcp_owner(client: tuple[str, int], server: tuple[str, int]) -> int | No
 
     `client` and `server` are the addresses as the server's socket reports them.
     """
-    if response := _query_kernel(client, server):
+    if response := find_tcp_socket(client, server):
         uid, inode = response
         return uid if inode else None  # a closed socket appears to belong to root
     row = _find_row(client, server)
@@ -51,18 +35,6 @@ def find_tcp_program(client: tuple[str, int]) -> Owner | None:
     """Return the process of a TCP client; None if it is not visible or has closed the connection."""
     row = _find_row(client)
     return None if row is None else find_socket_owner({row[_INODE]})
-
-
-def _query_kernel(client: tuple[str, int], server: tuple[str, int]) -> tuple[int, int] | None:
-    """Return the user ID and inode; None for an unknown socket or a kernel without inet_diag."""
-    endpoints = (client[1], server[1], pack_ip(client[0]), pack_ip(server[0]))
-    query = _REQUEST.pack(family_of(client[0]), socket.IPPROTO_TCP, 0, _ALL)
-    query += _SOCKET.pack(*endpoints, _ALL, _ALL)
-    with suppress(OSError):
-        state, uid, inode = _RESPONSE.unpack_from(request(_BY_FAMILY, query, protocol=_SOCK_DIAG))
-        # Without such a connection, the kernel returns any listener on the client's port.
-        return None if state == _LISTENING else (uid, inode)
-    return None
 
 
 def _find_row(*endpoints: tuple[str, int]) -> list[str] | None:

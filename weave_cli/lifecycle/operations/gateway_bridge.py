@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import timedelta
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from weave_cli.base.constants import DOCKER_GATEWAY_BRIDGE, LABEL
 from weave_cli.base.docker_service import advise_on_docker_restart, find_docker_service
@@ -40,7 +40,9 @@ from weave_cli.host.netlink.routes import read_uplink_mtu
 from weave_cli.host.system.sysctls import list_autoconfigured_interfaces
 from weave_cli.lifecycle.gateway_advice import advise_on_vacating, find_advice
 from weave_cli.lifecycle.guest_advice import find_guest_advice
-from weave_cli.lifecycle.session import Session
+
+if TYPE_CHECKING:  # doctor imports this module, and needs no session
+    from weave_cli.lifecycle.session import Session
 
 NO_IPV6_CONSEQUENCE: Final = (
     "published ports see all IPv6 clients as the bridge's IPv4 address, and containers have no IPv6 route out"

@@ -12,6 +12,7 @@ from weave_cli.base.errors import DockerError
 from weave_cli.base.fixes import advise
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.doctor import runner
+from weave_cli.cli.doctor.checks import daemons
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.peer_facts import PeerFacts
 from weave_cli.cli.doctor.runner import run_check, run_checks
@@ -20,8 +21,8 @@ from weave_cli.diagnosis.findings import Finding, Verdict, ok, warning
 
 @pytest.mark.parametrize("category", ["image", "daemons", "ports", "plugin", "containers", "leftovers"])
 def test_checks_that_need_docker_are_skipped(category: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("weave_cli.cli.doctor.checks.daemons.is_plugin_listening", lambda: False)
-    monkeypatch.setattr("weave_cli.cli.doctor.checks.daemons.find_proxy", lambda: None)
+    monkeypatch.setattr(daemons, "is_plugin_listening", lambda: False)
+    monkeypatch.setattr(daemons, "find_proxy", lambda: None)
     findings = list(run_check(category, CheckContext(settings=read_settings({}), report=None)))
     assert {(finding.verdict, str(finding.fix)) for finding in findings} == {(Verdict.NOTE, "")}
     assert all("not checked" in finding.message for finding in findings)
@@ -78,6 +79,6 @@ def test_only_a_problem_that_lasts_is_reported(
 
     monkeypatch.setattr(runner, "CATEGORIES", {"containers": check})
     monkeypatch.setattr(runner, "read_context", lambda _: make_context())
-    monkeypatch.setattr("time.sleep", lambda _: None)
+    monkeypatch.setattr(runner.time, "sleep", lambda _: None)
     findings = run_checks(read_settings({})).get("containers", ())
     assert ([finding.message for finding in findings], remaining) == (reported, [])

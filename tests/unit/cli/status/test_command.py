@@ -18,6 +18,7 @@ from tests.fakes.router_http import CannedRouterApi
 from weave_cli.base.fixes import allow_traffic
 from weave_cli.cli import root
 from weave_cli.cli.doctor import firewall_facts
+from weave_cli.cli.status import pages
 from weave_cli.diagnosis.findings import warning
 
 Output = pytest.CaptureFixture[str]
@@ -167,7 +168,7 @@ def test_a_terminal_gets_the_firewall_fix_on_one_line(
         "firewall.policy", "the ports are blocked", why="-", fix=allow_traffic(*fix.split("; "))
     )
     monkeypatch.setattr(firewall_facts, "find_firewall_problems", lambda *_: (finding,))
-    monkeypatch.setattr("weave_cli.cli.status.pages.find_remote_host", lambda _: host)
+    monkeypatch.setattr(pages, "find_remote_host", lambda _: host)
     monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
     api.answers["GET /report"] = (200, json.dumps(mesh_report(3, dead_targets=["10.0.0.9:6783"])))
     assert root.run(["status", "connections"]) == 0

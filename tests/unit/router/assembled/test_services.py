@@ -8,6 +8,7 @@ import pytest
 from tests.documents import read_document
 from tests.unit.router.assembled.hosts import eventually
 from weave_cli.cli import root
+from weave_cli.cli.members import actions
 from weave_cli.diagnosis.host_states import list_hosts
 from weave_cli.diagnosis.mesh import check_lost_services
 from weave_cli.router.datapath.overlay_connections import OverlayConnections
@@ -118,7 +119,7 @@ async def test_a_returning_host_replaces_its_last_containers(mesh, weave):
 
 async def test_revoke_names_the_services_that_run_only_there(mesh, weave, monkeypatch):
     # The simulated clock stands still during a command, so a wait would never end.
-    monkeypatch.setattr("weave_cli.cli.members.actions._RECLAIM_S", -1)
+    monkeypatch.setattr(actions, "_RECLAIM_S", -1)
     near, far = await _launch(mesh, is_encrypted=True)
     for option in ("--dry-run", ""):
         notices = (await weave(near, f"revoke {far.nickname} {option}")).err

@@ -16,11 +16,13 @@ from tests.fakes.until import until
 from weave_cli.base.control_socket import TcpChanges, control_socket
 from weave_cli.base.errors import HostError, RouterError
 from weave_cli.cli.doctor.checks.access import explain_refusal
+from weave_cli.host.system import tcp_owner
 from weave_cli.host.system.tcp_owner import find_tcp_owner, find_tcp_program
 from weave_cli.net.ipam_init import IpamInit
 from weave_cli.router.http import connections
 from weave_cli.router.http.access import detect_browser_request, is_change
 from weave_cli.router.http.server import ApiServer
+from weave_cli.router.http.template import process
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.report.reports import RefusedProgram
 from weave_cli.router_api.sync import RouterClient
@@ -95,9 +97,9 @@ def test_host_header_is_checked_only_on_loopback() -> None:
 @pytest.fixture(params=["netlink", "/proc"])
 def owner_lookup(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
     if request.param == "/proc":
-        monkeypatch.setattr("weave_cli.host.system.tcp_owner._query_kernel", lambda *_: None)
+        monkeypatch.setattr(tcp_owner, "find_tcp_socket", lambda *_: None)
     else:
-        monkeypatch.setattr("weave_cli.host.system.tcp_owner._find_row", lambda *_: None)
+        monkeypatch.setattr(tcp_owner, "_find_row", lambda *_: None)
 
 
 @pytest.mark.usefixtures("owner_lookup")
@@ -312,7 +314,7 @@ def test_doctor_names_the_program_and_both_fixes() -> None:
 
 
 async def test_plugin_does_not_wait_for_the_templates_of_users(path: Path, mocker: MockerFixture) -> None:
-    rendering = mocker.patch("weave_cli.router.http.template.process.render_in_subprocess")
+    rendering = mocker.patch.object(process, "render_in_subprocess")
     async with (
         read_only_router(path) as router,
         AsyncRouterClient(f"127.0.0.1:{router.server.port}") as client,

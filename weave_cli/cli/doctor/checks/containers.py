@@ -41,7 +41,7 @@ from weave_cli.diagnosis.decisions import advise_on_fixed_mtu
 from weave_cli.diagnosis.findings import Finding, failure, ok, warning
 from weave_cli.engine import lookup
 from weave_cli.engine.attachments import has_endpoint, list_driver_networks
-from weave_cli.engine.connection.client import Docker
+from weave_cli.engine.connection.client import Docker, get_live
 from weave_cli.engine.container_values import RunningContainer, read_endpoints
 from weave_cli.engine.lookup import map_network_members
 from weave_cli.engine.network_references import is_created_on
@@ -72,7 +72,7 @@ def check_containers(context: CheckContext) -> Iterator[Finding]:
     if context.ipam:
         used = list_used(client)
         api = RouterClient(context.settings.http_address)
-        unrecorded = list_unrecorded(client, api, used)
+        unrecorded = list_unrecorded(get_live(client), api, used)
         yield from check_addresses(client, sort_owners_first(api, used), unrecorded, context.ipam, problems)
     explained = {entry.used.container for entry in unrecorded}
     yield from _check_endpoints(
@@ -203,7 +203,9 @@ def _check_endpoints(
                     for cidr in link.addresses
                 }
                 # Docker 20.10 also lists endpoints that it failed to connect.
-                if endpoint.address not in present and has_endpoint(client, endpoint.network_id, endpoint.id):
+                if endpoint.address not in present and has_endpoint(
+                    get_live(client), endpoint.network_id, endpoint.id
+                ):
                     yield failure(
                         "containers.interface",
                         f"container {container.name} has lost its interface"

@@ -220,5 +220,5 @@ def _find_unresolved(
 
 def _read_image_defaults(context: CheckContext, details: ContainerDetails) -> Sequence[str]:
     with suppress(DockerError):  # the image may have been removed
-        return read_image_environment(context.settings, details["Image"])
+        return read_image_environment(context.docker, details["Image"])
     return ()

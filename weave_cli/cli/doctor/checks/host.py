@@ -5,6 +5,7 @@ from __future__ import annotations
 import platform
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from functools import cache
 from typing import Final
 
 from weave_cli.base.constants import DEFAULT_RANGE, SPARE_DNS_PORT, find_network_id
@@ -13,6 +14,7 @@ from weave_cli.base.errors import HostError, UsageError
 from weave_cli.base.fixes import Fix, advise
 from weave_cli.base.host_port import host_of, join_host_port, parse_host_port
 from weave_cli.base.host_text import read_host_text
+from weave_cli.base.processes import list_open_files
 from weave_cli.base.settings import MIN_KERNEL_VERSION, is_older
 from weave_cli.cli.doctor.checks.subnets import advise_on_removal, check_subnets, list_host_routes
 from weave_cli.cli.doctor.context import CheckContext, DockerRequiredError
@@ -99,6 +101,7 @@ def check_ports(context: CheckContext) -> Iterator[Finding]:
         dns_address = None
     name = context.settings.router_container
     restart = format_restart(context.router, name)
+    list_files = cache(list_open_files)
     for needed in list_needed_ports(
         context.port,
         context.settings.http_address,
@@ -111,7 +114,7 @@ def check_ports(context: CheckContext) -> Iterator[Finding]:
         port = needed.port if needed.address is None else join_host_port(needed.address, needed.port)
         label = f"{port}/{needed.protocol} ({needed.purpose})"
         why = f"{needed.purpose} needs it"
-        process = find_owner(needed.protocol, needed.port, needed.address)
+        process = find_owner(needed.protocol, needed.port, needed.address, list_files)
         owner = process or find_listener(needed.protocol, needed.port, needed.address)
         # The kernel owns the VXLAN socket, which stays open while the router is stopped and is then reused.
         is_kernel_socket = process is None and needed.protocol == "udp"

@@ -12,7 +12,7 @@ from weave_cli.base.lock import CONNECTIVITY_TEST, is_owner_locked
 from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.cli.doctor.daemon_commands import format_resume
 from weave_cli.diagnosis.findings import Finding, failure, ok, warning
-from weave_cli.engine.connection.client import Docker
+from weave_cli.engine.connection.client import Docker, get_live
 from weave_cli.engine.container_values import read_row_name
 from weave_cli.engine.lookup import list_container_rows
 from weave_cli.host.netlink.links import Link, list_links
@@ -20,7 +20,7 @@ from weave_cli.net.networks import AUTOMATIC
 
 
 def check_leftovers(context: CheckContext) -> Iterable[Finding]:
-    abandoned = _list_abandoned(context.docker)
+    abandoned = _list_abandoned(get_live(context.docker))
     findings = find_leftovers(
         list_links(), abandoned, format_resume(context), is_launched=context.is_launched
     )

@@ -23,7 +23,7 @@ from weave_cli.diagnosis.placements import list_cut_off
 from weave_cli.engine import lookup, networks
 from weave_cli.engine.api_types import ContainerRow
 from weave_cli.engine.attachments import list_networks_using
-from weave_cli.engine.connection.client import Docker, read_engine_facts
+from weave_cli.engine.connection.client import Docker, get_live, read_engine_facts
 from weave_cli.engine.container_values import OurContainer, read_networks, read_row_name
 from weave_cli.engine.restarts.failed_starts import list_failed, list_failed_dependents
 from weave_cli.engine.restarts.reconnection import list_disconnected, list_missed_networks
@@ -86,7 +86,7 @@ def check_plugin(context: CheckContext) -> Iterator[Finding]:
     missed = list_missed_networks(client) if plugin_networks else ()
     for network in (network for network in plugin_networks if network.name in missed):
         yield from _check_disconnected(context, network.name, is_default=network.name == default)
-    yield from _check_endpoints(client, plugin_networks)
+    yield from _check_endpoints(get_live(client), plugin_networks)
 
 
 def _check_endpoints(client: Docker, plugin_networks: Sequence[networks.WeaveNetwork]) -> Iterator[Finding]:

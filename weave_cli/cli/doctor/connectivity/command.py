@@ -48,6 +48,6 @@ def connectivity(*, hosts: tuple[str, ...] | None) -> int:
     Exit status: 0 all tests passed, 10 they passed but traffic takes the slow path, 11 a test failed, 1 the
     tests could not run.
     """
-    from weave_cli.cli.doctor import actions
+    from weave_cli.cli.doctor.connectivity import actions
 
     return actions.connectivity(hosts=hosts)

@@ -6,7 +6,7 @@ from typing import get_args
 import pytest
 
 from tests.fakes.mesh_reports import mesh_report
-from weave_cli.cli.doctor.actions import format_results
+from weave_cli.cli.doctor.connectivity.actions import format_results
 from weave_cli.cli.doctor.connectivity.results import (
     DOCTOR,
     Evidence,
