@@ -76,7 +76,7 @@ def test_names_and_comments_may_contain_any_byte(backend: str) -> None:
         assert read_underlay_mtu() == 1400
         assert socket.if_nameindex() in take_snapshot()
         assert [str(address) for address in read_remote_addresses()] == ["192.168.1.2"]
-        probe = probe_ports([("udp", 9), ("udp", 6783)], find_path(None))
+        probe = probe_ports([("udp", 9), ("udp", 6783)], find_path(None, None))
         assert [entry.port for entry in probe.blocked] == [("udp", 9)]
         _run("ip link set $'fifteen-bytes-\\xd0' down")
         assert not is_running(77)

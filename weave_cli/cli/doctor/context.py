@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from functools import cached_property
+from functools import cache, cached_property
 
 from weave_cli.base.constants import PLUGIN_CONTAINER, PROXY_CONTAINER
 from weave_cli.base.errors import DockerError, HostError, RouterError, StoreError
@@ -24,6 +24,8 @@ from weave_cli.engine import lookup
 from weave_cli.engine.connection.client import Docker, DockerSnapshot, open_docker
 from weave_cli.engine.container_values import OurContainer
 from weave_cli.engine.managed_spec import ManagedPlugin
+from weave_cli.host.netlink import netns
+from weave_cli.host.netlink.links import Interface
 from weave_cli.lifecycle.pending import read_pending
 from weave_cli.net.addresses import Cidr, parse_trusted_subnets
 from weave_cli.router_api.report.ipam import Ipam
@@ -63,6 +65,11 @@ class CheckContext:
     def findings(self) -> Sequence[Finding]:
         """Those that follow from the report, as the other views have them."""
         return () if self.report is None else list_findings(self.report, list_hosts(self.report))
+
+    @cached_property
+    def read_interfaces(self) -> Callable[[int], Sequence[Interface]]:
+        """Read a container's devices by its process ID, once for all checks."""
+        return cache(netns.read_interfaces)
 
     @property
     def docker(self) -> Docker:

@@ -101,6 +101,7 @@ def read_firewall(context: CheckContext, *, checks_rules: bool = True) -> Firewa
         expected = with_router_facts(expected, listing, listing6)
     # First, so that the probes see the repaired rules.
     repairs = _find_repairs(context, expected, backend, ipv6=False) if checks_rules else ()
+    own = own_rules.read_mesh_address(backend)
     port = context.port
     kernel_ports = (("udp", number) for number in list_kernel_ports(port, context.clear_sources))
     # Our rules close the VXLAN port to untrusted hosts, and without the router no trusted peer is known.
@@ -108,16 +109,16 @@ def read_firewall(context: CheckContext, *, checks_rules: bool = True) -> Firewa
     ports = (("tcp", port), ("udp", port), *(() if is_guarded else kernel_ports))
     has_bridge = read_bridge() is not None
     subnet = parse_cidr(context.ipam["DefaultSubnet"] if context.ipam else DEFAULT_RANGE)
-    port_probe, probe_error = _probe_ports(context, ports, ipv6=False)
+    port_probe, probe_error = _probe_ports(context, ports, own, ipv6=False)
     docker_bridges = (context.settings.docker_bridge, DOCKER_GATEWAY_BRIDGE)
     # Only with its guard does weave admit queries from Docker's other bridges.
     other_bridges = _list_other_bridges(backend, docker_bridges) if expected.dns_listen_address else []
     dns_probes = tuple(_probe_dns(context, other_bridges))
     tunnel_probe = _probe_tunnel(context)
     # Weave itself keeps containers from the mesh's port.
-    forward_probe = None if port == HTTPS_PORT else _probe_forwarding(DOCKER_GATEWAY_BRIDGE)
+    forward_probe = None if port == HTTPS_PORT else _probe_forwarding(DOCKER_GATEWAY_BRIDGE, own)
     is_cut_off = forward_probe is not None and bool(forward_probe.blocked)
-    docker_probe = _probe_forwarding(context.settings.docker_bridge) if is_cut_off else None
+    docker_probe = _probe_forwarding(context.settings.docker_bridge, own) if is_cut_off else None
     nftables_bridges = tuple(list_docker_bridges())
     directions = _find_directions(context.report)
     peers, peers6 = (tuple(_list_peers(context, ipv6=ipv6)) for ipv6 in (False, True))
@@ -158,7 +159,7 @@ def read_firewall(context: CheckContext, *, checks_rules: bool = True) -> Firewa
         trusted=_map_trusted(context, ipv6=False),
     )
     uses_ipv6 = (port_probe is None and not probe_error) or bool(peers6)
-    port_probe, probe_error = _probe_ports(context, ports, ipv6=True)
+    port_probe, probe_error = _probe_ports(context, ports, own, ipv6=True)
     if port_probe is None and not probe_error:
         return state
     ipv6 = replace(
@@ -283,7 +284,9 @@ def find_guarded_address(report: Report | None, listing: Sequence[str]) -> str:
     return host_of(report["DNS"]["Address"])
 
 
-def _probe_ports(context: CheckContext, ports: Sequence[Port], *, ipv6: bool) -> tuple[PortProbe | None, str]:
+def _probe_ports(
+    context: CheckContext, ports: Sequence[Port], own: str | None, *, ipv6: bool
+) -> tuple[PortProbe | None, str]:
     """Return the probe's result, or None and the error.
 
     With trusted subnets, our own rules close the VXLAN port to all other hosts. It is probed only from a
@@ -291,7 +294,7 @@ def _probe_ports(context: CheckContext, ports: Sequence[Port], *, ipv6: bool) ->
     """
     trusted = context.clear_sources or ()
     peers = sorted(_list_peers(context, ipv6=ipv6), key=lambda ip: is_in_subnets(ip, trusted))
-    path = find_path(next(iter(peers), None), ipv6=ipv6)
+    path = find_path(next(iter(peers), None), own, ipv6=ipv6)
     if path is None:
         return None, ""
     try:
@@ -300,7 +303,7 @@ def _probe_ports(context: CheckContext, ports: Sequence[Port], *, ipv6: bool) ->
         vxlan = ("udp", choose_ports(context.port, trusted).vxlan)
         others = [port for port in ports if port != vxlan]
         result = probe_ports(others, path, outgoing=others)
-        if peers and is_in_subnets(peers[-1], trusted) and (path := find_path(peers[-1], ipv6=ipv6)):
+        if peers and is_in_subnets(peers[-1], trusted) and (path := find_path(peers[-1], own, ipv6=ipv6)):
             second = probe_ports([vxlan], path, outgoing=[vxlan])
             # The device selects the firewalld zone that the fix names.
             device = result.device if result.blocked else second.device
@@ -338,8 +341,8 @@ def _probe_tunnel(context: CheckContext) -> PortProbe | None:
     return None
 
 
-def _probe_forwarding(bridge: str) -> PortProbe | None:
-    if (inside := _find_local_path(bridge)) and (outside := find_path(None)):
+def _probe_forwarding(bridge: str, own: str | None) -> PortProbe | None:
+    if (inside := _find_local_path(bridge)) and (outside := find_path(None, own)):
         with suppress(HostError):  # doctor then makes no claim about forwarding
             probe = probe_forwarding(inside, outside)
             # On a busy host, the packet may only have been late. A chain that dropped it rules that out.

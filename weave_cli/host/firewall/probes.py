@@ -19,7 +19,7 @@ from weave_cli.base.constants import PROBE_LINK_PREFIX
 from weave_cli.base.errors import HostError
 from weave_cli.base.host_text import clean_name
 from weave_cli.host.devices.veth import create_endpoint_veth
-from weave_cli.host.firewall.iptables import LEGACY, NFT, find_backend, for_ipv6, list_rules
+from weave_cli.host.firewall.iptables import LEGACY, NFT, for_ipv6, list_rules
 from weave_cli.host.firewall.native_rules import INCOMPATIBLE_MARK, UNKNOWN
 from weave_cli.host.firewall.nftables import (
     FORWARD,
@@ -30,7 +30,6 @@ from weave_cli.host.firewall.nftables import (
     list_base_chains,
     tracing,
 )
-from weave_cli.host.firewall.own_rules import read_mesh_address
 from weave_cli.host.firewall.probe_results import BlockedPort, BridgeProbe, DroppingChain, Port, PortProbe
 from weave_cli.host.firewall.program_names import find_installed_name
 from weave_cli.host.netlink.ip_sockets import family_of
@@ -153,12 +152,11 @@ class Path(NamedTuple):
     other: str
 
 
-def find_path(other: str | None, *, ipv6: bool = False) -> Path | None:
+def find_path(other: str | None, own: str | None, *, ipv6: bool = False) -> Path | None:
     """Find the path from the host `other`, or from a host on the internet if that is None.
 
-    Returns None if there is no route, or if `--host` excludes that address family.
+    `own` is the router's `--host`, if any. Returns None if there is no route, or `own` has another family.
     """
-    own = read_mesh_address(find_backend())
     if own is not None and is_ipv6(own) != ipv6:
         return None
     external = "3fff:fff::1" if ipv6 else "192.0.2.1"

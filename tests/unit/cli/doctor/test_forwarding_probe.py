@@ -15,5 +15,5 @@ def test_only_a_loss_without_a_dropping_chain_is_probed_again(mocker, results):
     mocker.patch.object(firewall_facts, "_find_local_path")
     mocker.patch.object(firewall_facts, "find_path")
     probe = mocker.patch.object(firewall_facts, "probe_forwarding", side_effect=results)
-    assert firewall_facts._probe_forwarding("docker_gwbridge") == results[-1]
+    assert firewall_facts._probe_forwarding("docker_gwbridge", None) == results[-1]
     assert probe.call_count == len(results)

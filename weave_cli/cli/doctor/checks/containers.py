@@ -65,7 +65,7 @@ def check_containers(context: CheckContext) -> Iterator[Finding]:
     running = lookup.list_running(client)
     with_network = [container for container in running if container.has_own_network]
     yield from check_mtus(client, with_network)
-    yield from check_interfaces(with_network)
+    yield from check_interfaces(context, with_network)
     problems = context.report.get("NetworkProblems", ()) if context.report else ()
     unrecorded: Sequence[UnrecordedAddress] = ()
     used: Sequence[UsedAddress] = ()
@@ -123,13 +123,13 @@ def _explain_mtu(client: Docker, container: str | None, larger: LargerMtu) -> Fi
     )
 
 
-def check_interfaces(containers: Sequence[RunningContainer]) -> Iterable[Finding]:
+def check_interfaces(context: CheckContext, containers: Sequence[RunningContainer]) -> Iterable[Finding]:
     count = 0
     findings = list[Finding]()
     for container in containers:
         with suppress(ProcessLookupError):
             weave_links = {
-                link.name: link.addresses for link in read_interfaces(container.pid) if link.is_guest
+                link.name: link.addresses for link in context.read_interfaces(container.pid) if link.is_guest
             }
             count += any(weave_links.values())
             findings += (

@@ -23,7 +23,7 @@ from weave_cli.diagnosis.limited_names import read_limited_names
 from weave_cli.engine.api_types import ContainerConfig, ContainerDetails, EndpointSettings, NetworkRow
 from weave_cli.engine.container_values import list_config_words, read_networks, read_running
 from weave_cli.engine.lookup import list_network_rows, read_image_environment
-from weave_cli.host.netlink.netns import call_in_namespace, read_interfaces
+from weave_cli.host.netlink.netns import call_in_namespace
 from weave_cli.router_api.container_records import parse_record
 from weave_cli.router_api.report.dns import Dns, list_live_names
 from weave_cli.router_api.report.reports import Report
@@ -141,7 +141,7 @@ class ClientSurvey:
         if container is None or not container.has_own_network:
             return None
         with suppress(ProcessLookupError):
-            if any(link.is_guest for link in read_interfaces(container.pid)):
+            if any(link.is_guest for link in self._context.read_interfaces(container.pid)):
                 return self._examine(details, container.pid)
         return None
 

@@ -7,10 +7,11 @@ from pytest_mock import MockerFixture
 
 from tests.advice import decided
 from tests.fakes.docker_engine import FakeEngine
-from tests.unit.cli.doctor.checks.support import list_problems, stub
+from tests.unit.cli.doctor.checks.support import list_problems, make_context, stub
 from weave_cli.cli.doctor.checks import containers
 from weave_cli.cli.doctor.checks.containers import check_overlaps
 from weave_cli.host.devices.guest_mtu import LargerMtu
+from weave_cli.host.netlink import netns
 from weave_cli.host.netlink.links import Interface
 from weave_cli.net.addresses import parse_cidr
 
@@ -22,8 +23,8 @@ from weave_cli.net.addresses import parse_cidr
 def test_container_attached_twice(mocker: MockerFixture, attached: str, message: str) -> None:
     cidrs = {"ethwe": attached, "ethwe0": "10.32.0.2/12", "eth0": "10.2.0.2/24"}
     interfaces = [Interface(name=name, mac="", addresses=(parse_cidr(cidr),)) for name, cidr in cidrs.items()]
-    mocker.patch.object(containers, "read_interfaces", side_effect=[interfaces, interfaces[2:]])
-    (finding,) = containers.check_interfaces([stub(name="a", pid=1), stub(name="b", pid=2)])
+    mocker.patch.object(netns, "read_interfaces", side_effect=[interfaces, interfaces[2:]])
+    (finding,) = containers.check_interfaces(make_context(), [stub(name="a", pid=1), stub(name="b", pid=2)])
     assert finding.message.startswith(message)
     assert list_problems([finding]) == ["containers.twice warning"] * ("twice" in message)
 
