@@ -60,19 +60,20 @@ class Backup:
         self._timer = Timer("backup", self._copy_all)
         self._copied_at: deque[float] = deque(maxlen=_MAX_COPIES)
         self._versions: dict[str, tuple[int, ...] | None] = {}
-        self._copied_changes: int | None = None
+        self._copied_commits: int | None = None
+        self._seen_changes = 0
         self._errors: dict[str, str] = {}
 
     def update(self) -> None:
         """Call this after each commit, before anything is sent."""
-        if self._copied_changes is None:
+        if self._copied_commits is None:
             self._copy_all()
         for name in _URGENT_FILES:
             version = _read_version(self._store.path.with_name(name))
             if version != self._versions.get(name):
                 self._versions[name] = version
                 self._copy(name)
-        if self._timer.due is None and (self._errors or self._copied_changes != self._store.count_changes()):
+        if self._timer.due is None and (self._errors or self._is_outdated()):
             is_busy = len(self._copied_at) == _MAX_COPIES
             earliest = self._copied_at[0] + _PERIOD_S if is_busy else 0.0
             self._timer.start_at(max(earliest, asyncio.get_running_loop().time() + _DELAY_S))
@@ -88,8 +89,15 @@ class Backup:
             return find_storage_warning(self._directory / name, error)
         return None
 
+    def _is_outdated(self) -> bool:
+        """Containers that start and stop change nothing in the backup. They only reveal a lost copy."""
+        if self._copied_commits != self._store.lasting_commits:
+            return True
+        seen, self._seen_changes = self._seen_changes, self._store.count_changes()
+        return seen != self._seen_changes and _read_version(self._directory / DATABASE_FILE) is None
+
     def _copy_all(self) -> None:
-        self._copied_changes = self._store.count_changes()
+        self._copied_commits = self._store.lasting_commits
         for name in (DATABASE_FILE, *_URGENT_FILES):
             self._copy(name)
         if self._errors:  # retry soon, so that the warning ends with its cause

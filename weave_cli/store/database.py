@@ -59,6 +59,10 @@ class Store:
     def __init__(self, path: Path) -> None:
         self.path = path
         self._queue: list[Statement] = []
+        #: How many of the queued statements leave the backup as it is.
+        self._transient_count = 0
+        self.lasting_commits = 0
+        """The number of commits that have changed what a backup holds."""
         self._hooks: list[CommitHook] = []
         self._write_error = ""
         self.is_new = False
@@ -117,6 +121,11 @@ class Store:
     def queue(self, sql: str, *values: object) -> None:
         self._queue.append((sql, values))
 
+    def queue_transient(self, sql: str, *values: object) -> None:
+        """Queue a change to rows that backups leave out."""
+        self.queue(sql, *values)
+        self._transient_count += 1
+
     def query(self, sql: str, *values: object) -> list[tuple[Any, ...]]:
         try:
             return self._db.execute(sql, values).fetchall()
@@ -138,7 +147,10 @@ class Store:
             self._write_error = error.message
             raise
         self._write_error = ""
+        if len(statements) > self._transient_count:
+            self.lasting_commits += 1
         self._queue = []
+        self._transient_count = 0
         for hook in self._hooks:
             hook.after_commit()
 

@@ -51,6 +51,8 @@ class SqliteJournal:
         #: The stored ring and the copy that become current if the commit in progress succeeds.
         self._prepared: tuple[RingOnDisk, ShareCopy | None] | None = None
         self._next_position = 0
+        #: The used addresses that backups include.
+        self._backed_up: set[int] = set()
         self._copy_path = store.path.with_name(SHARE_FILE)
         #: Our share according to the copy; None if the copy is missing or outdated.
         self._copied_share: Share | None = None
@@ -104,18 +106,30 @@ class SqliteJournal:
         self._ring = ring
 
     def add_owned(self, ident: str, cidr: Cidr, is_container: bool) -> None:
-        self._store.queue(
+        self._queue_owned(
             "INSERT OR REPLACE INTO owned VALUES (?, ?, ?, ?, ?)",
             cidr.address,
             cidr.prefix_len,
             ident,
             is_container,
             self._next_position,
+            is_backed_up=_is_backed_up(ident, is_container),
         )
         self._next_position += 1
 
     def remove_owned(self, cidr: Cidr) -> None:
-        self._store.queue("DELETE FROM owned WHERE address = ?", cidr.address)
+        self._queue_owned("DELETE FROM owned WHERE address = ?", cidr.address, is_backed_up=False)
+
+    def _queue_owned(self, sql: str, address: int, *values: object, is_backed_up: bool) -> None:
+        """Queue a change to an address. `is_backed_up` applies to the time after it."""
+        if is_backed_up or address in self._backed_up:
+            self._store.queue(sql, address, *values)
+        else:
+            self._store.queue_transient(sql, address, *values)
+        if is_backed_up:
+            self._backed_up.add(address)
+        else:
+            self._backed_up.discard(address)
 
     def plan_backup(self) -> list[Statement]:
         """The statements that turn a copy of the database into a backup.
@@ -124,9 +138,7 @@ class SqliteJournal:
         another host has got since.
         """
         rows = self._store.query("SELECT address, ident, is_container FROM owned")
-        dropped = (
-            address for address, ident, is_container in rows if is_container or is_anonymous_owner(ident)
-        )
+        dropped = (address for address, ident, is_container in rows if not _is_backed_up(ident, is_container))
         deletions = (("DELETE FROM owned WHERE address = ?", (address,)) for address in dropped)
         return [(SAVE_TEXT, (_BACKUP_KEY, "yes")), *deletions]
 
@@ -236,7 +248,13 @@ class SqliteJournal:
         for ident, address, prefix_len, is_container in rows:
             holding = holdings.setdefault(ident, OwnedAddresses(bool(is_container)))
             holding.cidrs.append(Cidr(address, prefix_len))
+            if _is_backed_up(ident, is_container):
+                self._backed_up.add(address)
         return holdings
+
+
+def _is_backed_up(ident: str, is_container: bool) -> bool:
+    return not is_container and not is_anonymous_owner(ident)
 
 
 def _find_share(ring: Ring, us: PeerName) -> Share:

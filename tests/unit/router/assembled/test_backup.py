@@ -4,6 +4,7 @@ import asyncio
 import errno
 import json
 import shutil
+from unittest.mock import Mock
 
 import pytest
 
@@ -61,6 +62,35 @@ async def test_a_busy_host_copies_its_database_rarely_but_within_minutes(mesh, m
     await restore(host, take_copy(host))
     assert "shop" in await host.list_networks()
     assert len((await host.call("GET", "/ip"))["owned"]) >= 200
+
+
+async def test_containers_cause_no_copy_unless_the_backup_is_lost(mesh, monkeypatch):
+    (host,) = await mesh.launch(1)
+    await asyncio.sleep(300)
+    export = Mock(wraps=host.router._context.store.export)
+    monkeypatch.setattr(host.router._context.store, "export", export)
+    for _ in range(3):
+        await host.allocate("_")
+        await host.call("POST", "/ip/attached", check_alive="true")
+        await asyncio.sleep(5)
+        await host.call("DELETE", "/ip/attached")
+        await asyncio.sleep(5)
+    assert not export.called
+    (host.directory / "settings/weave.db").unlink()
+    await host.allocate("_")
+    await asyncio.sleep(5)
+    assert (host.directory / "settings/weave.db").exists()
+
+
+async def test_an_address_that_a_script_releases_after_a_restart_leaves_the_backup(mesh):
+    (host,) = await mesh.launch(1)
+    await host.allocate("script")
+    await host.restart()
+    await asyncio.sleep(300)
+    await host.call("DELETE", "/ip/script")
+    await asyncio.sleep(5)
+    await restore(host, take_copy(host))
+    assert {row["containerid"] for row in (await host.call("GET", "/ip"))["owned"]} == {"first"}
 
 
 async def test_a_revocation_is_in_the_backup_when_the_command_returns(mesh):
