@@ -18,6 +18,8 @@ log = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
+#: Of the fastest polls. Slower ones use a multiple, so that an idle daemon wakes up only this often for them.
+POLL_INTERVAL_S: Final = 2.0
 _MIN_ALIGNED_DELAY_S: Final = 8.0
 #: Keeps processes that share a clock from waking at the same time.
 _PHASE_S: Final = read_steady()
