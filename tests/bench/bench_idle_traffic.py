@@ -1,80 +1,52 @@
-"""The traffic between two idle hosts, compared with another release.
+"""The traffic between two idle hosts by kind of packet, compared with a release.
 
-    python -m tests.bench.bench_idle_traffic RELEASE [--seconds 300]
+    python -m tests.bench.bench_idle_traffic [--engine VERSION] [--containers 40] [--seconds 300] [COMMIT]
 
-RELEASE is a directory with that release's `weave_cli`. All pairs run at once. The IP packets of both
-directions are counted, and extrapolated to a day. The slowest periodic test runs every 300 s.
+One host runs the containers, on a created network. The IP packets of both directions are counted, and
+extrapolated to a day. The slowest periodic test runs every 300 s. The four meshes run one after the other.
 """
 
 from __future__ import annotations
 
 import argparse
-import socket
 import time
 from collections import Counter
-from contextlib import suppress
-from pathlib import Path
+from functools import partial
+from typing import Final
 
+from tests.bench.bench_starts import ANNOUNCING_S, DEADLINE_S, read_rows
+from tests.bench.docker_hosts import install_build
 from tests.bench.measure import Row, run_benchmark
-from tests.bench.routers import Node, nodes
-from tests.kernel.harness.namespaces import call_in
+from tests.lab.harness import engines
+from tests.lab.harness.hosts import Lab
+from tests.lab.helpers.other_builds import OTHER
+from tests.releases import RELEASES
 
-_ETH_P_ALL = 3
-_ETH_P_IP = 0x0800
-_SO_RCVBUFFORCE = 33
-_SETTLE_S = 30
-_PASSWORDS = {"unencrypted": "", "encrypted": "a password of this measurement"}
+_RUN: Final = "docker run -d --init --net=shop busybox sleep 1d"
 
 
-def _start(near: Node, far: Node, password: str, release: Path | None) -> Node:
-    for node in (near, far):
-        node.password = password
-        if release:  # the router imports from its working directory first
-            (node.directory / "weave_cli").symlink_to(release.resolve() / "weave_cli")
-        node.start_router(*([near.address] if node is far else []))
-        node.wait_until_ready()
-    far.wait_until_connected()
-    return far
-
-
-def _capture() -> socket.socket:
-    capture = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
-    capture.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, 1 << 25)
-    capture.bind(("eth0", _ETH_P_ALL))
-    return capture
-
-
-def _classify(packet: bytes) -> str:
-    if packet[9] == socket.IPPROTO_TCP:
-        return "TCP data" if len(packet) > 20 + 4 * (packet[32] >> 4) else "empty TCP"
-    if int.from_bytes(packet[6:8]) & 0x3FFF:
-        return "fragments"
-    return "large UDP" if len(packet) > 1000 else "small UDP"
-
-
-def _count(capture: socket.socket, seconds: int) -> Counter[str]:
+def _count(arguments: argparse.Namespace, release: str | None, *, is_encrypted: bool) -> Counter[str]:
     """Return the bytes per day of each kind of packet."""
-    counts: Counter[str] = Counter()
-    with capture, suppress(BlockingIOError):
-        while True:
-            packet, (_, protocol, *_) = capture.recvfrom(1 << 16)
-            if protocol == _ETH_P_IP:
-                counts[_classify(packet)] += len(packet) * 86_400 // seconds
-    return counts
+    with Lab(engines.prepare(arguments.engine)) as lab:
+        host, peer = lab.hosts(2)
+        for each in (host, peer):
+            install_build(each, release)
+        host.run(f"{OTHER} launch {'--encrypt' if is_encrypted else ''}", timeout=300)
+        target = f"--join {host.run(f'{OTHER} invite -q')}" if is_encrypted else f"--wait {host.ip}"
+        peer.run(f"{OTHER} launch {target}", timeout=300)
+        host.run(f"{OTHER} network create --subnet 10.48.0.0/22 shop")
+        host.run(f"seq {arguments.containers} | xargs -P4 -I. {_RUN}", timeout=DEADLINE_S)
+        time.sleep(ANNOUNCING_S)
+        (sizes,) = read_rows(host, f"packet_bytes {arguments.seconds}")
+    return Counter({kind: size * 86_400 // arguments.seconds for kind, size in sizes.items()})
 
 
-def collect(release: Path, seconds: int) -> list[Row]:
-    cases = [(name, code) for name in _PASSWORDS for code in (None, release)]
-    with nodes(2 * len(cases)) as hosts:
-        unused = iter(hosts)
-        ends = [_start(next(unused), next(unused), _PASSWORDS[name], code) for name, code in cases]
-        time.sleep(_SETTLE_S)
-        captures = [call_in(end.name, _capture) for end in ends]
-        time.sleep(seconds)
-        counts = {case: _count(capture, seconds) for case, capture in zip(cases, captures, strict=True)}
+def collect(arguments: argparse.Namespace) -> list[Row]:
     rows = []
-    for name in _PASSWORDS:
-        ours, theirs = counts[name, None], counts[name, release]
+    for name, is_encrypted in (("unencrypted", False), ("encrypted", True)):
+        ours, theirs = (
+            _count(arguments, code, is_encrypted=is_encrypted) for code in (None, arguments.commit)
+        )
         ratio = ours.total() / theirs.total()
         rows.append(
             Row(
@@ -95,7 +67,8 @@ def _format(size: int) -> str:
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("release", type=Path)
+    parser.add_argument("commit", nargs="?", default=RELEASES[-1])
+    parser.add_argument("--engine", default=engines.INSTALLED)
+    parser.add_argument("--containers", type=int, default=40)
     parser.add_argument("--seconds", type=int, default=300)
-    options = parser.parse_args()
-    run_benchmark(lambda: collect(options.release, options.seconds))
+    run_benchmark(partial(collect, parser.parse_args()))
