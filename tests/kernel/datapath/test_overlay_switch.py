@@ -153,6 +153,18 @@ def test_sleeve_is_used_on_a_path_that_drops_large_packets(underlay: Underlay, l
     assert here.unexpected() == there.unexpected() == []
 
 
+def test_traffic_reveals_a_new_black_hole_in_an_idle_path(underlay: Underlay, launch: Launch) -> None:
+    one, two = underlay.host(), underlay.host()
+    here, there = launch(one), launch(two)
+    join(here, there, 1)
+    for datapath in (here, there):
+        wait_for_overlay(datapath, "vxlan")
+    client, server = one.container(), two.container()
+    two.drop_large(NARROW)
+    exchange(client, server, "10.32.2.1", sizes=(100,))
+    wait_for_overlay(here, "sleeve", within_s=60)  # an idle path is tested only after two minutes
+
+
 def test_vxlan_stays_in_use_on_a_path_that_fragments_large_packets(
     underlay: Underlay, launch: Launch
 ) -> None:
