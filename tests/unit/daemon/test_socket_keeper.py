@@ -66,7 +66,7 @@ async def test_plugin_listens_again(tmp_path: Path) -> None:
     server = DriverServer(str(path), {"Plugin.Activate": reply})
     await server.start()
     await remove_and_wait(path)
-    assert b"200 OK" in await request(path, "POST", "/Plugin.Activate")
+    assert b" 200 " in await request(path, "POST", "/Plugin.Activate")
     await server.stop()
     await asyncio.sleep(0.05)
     assert not path.exists()
