@@ -263,6 +263,9 @@ class DockerDaemon(FakeEngine):
             self._next_pid += 1
             container.status, container.pid = "running", self._next_pid
             container.error, container.exit_status, container.started_at = "", 0, _now()
+            details = container.to_details()
+            (directory / "hostconfig.json").write_text(json.dumps(details.pop("HostConfig")))
+            (directory / "config.v2.json").write_text(json.dumps(details))
             self._report_container("start", container)
             if self.on_start:
                 self.on_start(container)

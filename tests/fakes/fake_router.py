@@ -17,7 +17,6 @@ from contextlib import asynccontextmanager
 from aiohttp import web
 
 from weave_cli.net.addresses import Cidr, format_address, parse_address, parse_cidr
-from weave_cli.router_api.container_records import ContainerRecord, format_record, parse_record
 from weave_cli.router_api.endpoints import INSTANCE_HEADER
 from weave_cli.router_api.error_reasons import ERROR_HEADER, Reason, format_error_header
 from weave_cli.router_api.responses import AllocatorState
@@ -55,11 +54,6 @@ class FakeRouterApi:
         """Addresses of other peers, with the peer's name."""
         self.names: set[tuple[str, int, int, str]] = set()
         """Container, origin, address, fqdn."""
-        self.local_subnets: dict[int, str] = {}
-        """By address, for names that stay on this host."""
-        self.records: dict[str, ContainerRecord] = {}
-        self.keeps_records = True
-        """False for routers of 0.2.0 and earlier."""
         self.answers: dict[str, CannedResponse] = {}
         """By `METHOD TARGET`; they take precedence over the model."""
         self.requests: list[str] = []
@@ -97,23 +91,8 @@ class FakeRouterApi:
         for _step in ("create the transport", "connect the protocol", "start the handler"):
             await asyncio.sleep(0)
 
-    def restart_forgetting_names(self) -> None:
-        """Simulate a restart between two calls of a client."""
-        self.instance = uuid.uuid4().hex
-        self.names.clear()
-        self.local_subnets.clear()
-        self.records.clear()
-
     def add_name(self, container: str, address: str, fqdn: str, *, origin: int = OWN_ORIGIN) -> None:
         self.names.add((container, origin, parse_address(address), fqdn))
-
-    def fqdns(self, container: str) -> list[str]:
-        """`fqdn=address` of all names of a container."""
-        return sorted(
-            f"{fqdn}={format_address(address)}"
-            for owner, _, address, fqdn in self.names
-            if owner == container
-        )
 
     def _routes(self) -> list[web.RouteDef]:
         return [
@@ -125,12 +104,8 @@ class FakeRouterApi:
             web.delete("/ip/{id}", self._delete),
             web.get("/domain", self._domain),
             web.get("/name", self._names),
-            web.put("/name/{container}/{ip}", self._add_name),
             web.delete("/name/{container}", self._remove_names),
             web.delete("/name/{container}/{ip}", self._remove_names),
-            web.get("/container", self._container),
-            web.put("/container/{id}", self._container),
-            web.delete("/container/{id}", self._container),
             web.get("/report", self._report),
             web.get("/ipinfo/status", self._allocator_status),
         ]
@@ -207,20 +182,10 @@ class FakeRouterApi:
                 "Hostname": fqdn,
                 "Version": 0,
                 "Tombstone": 0,
-                "LocalSubnet": self.local_subnets.get(address, ""),
             }
             for container, origin, address, fqdn in sorted(self.names)
         ]
         return web.Response(text=json.dumps(rows or None))
-
-    async def _add_name(self, request: web.Request) -> web.Response:
-        form = await request.post()
-        fqdn = str(form["fqdn"])
-        address = parse_address(request.match_info["ip"])
-        if "local-subnet" in form:
-            self.local_subnets[address] = str(form["local-subnet"])
-        self.names.add((request.match_info["container"], OWN_ORIGIN, address, fqdn))
-        return web.Response(status=204)
 
     async def _remove_names(self, request: web.Request) -> web.Response:
         address = request.match_info.get("ip")
@@ -233,18 +198,6 @@ class FakeRouterApi:
             or (address is not None and name[2] != parse_address(address))
             or (fqdn is not None and name[3] != fqdn)
         }
-        return web.Response(status=204)
-
-    async def _container(self, request: web.Request) -> web.Response:
-        if not self.keeps_records:
-            raise web.HTTPNotFound
-        if request.method == "GET":
-            return web.json_response([format_record(record) for record in self.records.values()])
-        if request.method == "PUT":
-            form = await request.post()
-            self.records[request.match_info["id"]] = parse_record(json.loads(str(form["record"])))
-        else:
-            self.records.pop(request.match_info["id"], None)
         return web.Response(status=204)
 
     async def _report(self, request: web.Request) -> web.Response:

@@ -22,6 +22,8 @@ class FakeGuests:
     dead: set[int] = field(default_factory=set)
     released: set[int] = field(default_factory=set)
     """The containers whose entrypoint wrapper may run their program."""
+    unnamed: set[int] = field(default_factory=set)
+    """The addresses that were attached with `--without-dns`."""
     on_attach: Callable[[], None] | None = None
     """Called in the middle of an attach."""
 
@@ -33,11 +35,18 @@ class FakeGuests:
         self._check_alive(pid)
         return self.of_docker.get(pid, ())
 
-    def attach(self, pid: int, cidrs: Sequence[Cidr], *, wants_multicast_route: bool, mac: str) -> None:
+    def attach(
+        self, pid: int, cidrs: Sequence[Cidr], *, wants_multicast_route: bool, wants_dns: bool, mac: str
+    ) -> None:
         self._check_alive(pid)
         self.attached[pid] = tuple(dict.fromkeys((*self.attached.get(pid, ()), *cidrs)))
+        if not wants_dns:
+            self.unnamed.update(cidr.address for cidr in cidrs)
         if self.on_attach:
             self.on_attach()
+
+    def list_named(self, port: str, addresses: Iterable[int]) -> list[int]:
+        return [address for address in addresses if address not in self.unnamed]
 
     def detach(self, pid: int, cidrs: Iterable[Cidr]) -> None:
         self._check_alive(pid)
@@ -79,6 +88,7 @@ def install(monkeypatch: pytest.MonkeyPatch, module: object, guests: FakeGuests 
         ("read_guest", guests.read),
         ("read_docker_guest_addresses", guests.read_of_docker),
         ("attach_guest", guests.attach),
+        ("list_named", guests.list_named),
         ("detach_guest", guests.detach),
         ("restore_guest", guests.restore),
         ("release_entrypoint", guests.release_entrypoint),

@@ -153,16 +153,6 @@ class RunningContainer:
         fqdn = f"{self.hostname}.{self.domainname}".rstrip(".")
         return fqdn if fqdn.partition(".")[2] else None
 
-    def list_names(self, domain: str | None) -> tuple[str, ...]:
-        """The names to register in weaveDNS. `domain` is the weaveDNS domain, or None if DNS is disabled.
-
-        A container created through the proxy also gets its container name, as on the plugin's networks.
-        """
-        names = [self.fqdn] if self.fqdn and not self.is_compose_hook else []
-        if self.is_proxied and domain is not None:
-            names.append(f"{self.name}.{domain.rstrip('.')}")
-        return tuple(dict.fromkeys(names))
-
     @property
     def has_own_network(self) -> bool:
         return not uses_other_namespace(self.network_mode)

@@ -27,8 +27,6 @@ class ContainerEvent(NamedTuple):
     container_id: str
     exit_status: int | None = None
     """The container's exit status, in a `die` event."""
-    old_name: str = ""
-    """The container's previous name, in a `rename` event."""
     signal: int = 0
     """The number of the signal that Docker sent, in a `kill` event."""
     is_replica: bool = False
@@ -93,7 +91,6 @@ def read_event(message: Mapping[str, Any]) -> Event | None:
             action=action,
             container_id=actor.get("ID") or "",
             exit_status=int(status) if status.isdecimal() else None,
-            old_name=(attributes.get("oldName") or "").removeprefix("/"),
             signal=signal,
             is_replica=attributes.get("com.docker.compose.oneoff") == "False",
         )

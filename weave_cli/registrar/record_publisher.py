@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Set
 from typing import Final
 
 from weave_cli.attach.records import NameScope, list_connected, list_name_scopes, make_details, make_record
@@ -13,6 +13,8 @@ from weave_cli.base.errors import DockerError
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.container_values import RunningContainer
 from weave_cli.engine.events import Event
+from weave_cli.engine.restarts.saved_state import read_saved_container
+from weave_cli.host.devices.veth import is_link_present
 from weave_cli.registrar.last_known import add_inspection, add_record
 from weave_cli.registrar.stop_signals import StopSignals
 from weave_cli.registrar.traefik_settings import read_used_labels
@@ -40,10 +42,10 @@ class RecordPublisher:
         self,
         docker: AsyncDockerClient,
         router: AsyncRouterClient,
-        refresh_later: Callable[[str, float], None],
+        refresh: Callable[[str], None],
     ) -> None:
-        """Create a publisher. `refresh_later(container_id, delay_s)` schedules another inspection."""
-        self._refresh_later = refresh_later
+        """Create a publisher. `refresh(container_id)` causes another inspection and update."""
+        self._refresh = refresh
         self._stop_signals = StopSignals()
         self._docker = docker
         self._router = router
@@ -57,13 +59,19 @@ class RecordPublisher:
     def on_event(self, event: Event) -> None:
         self._stop_signals.on_event(event, read_steady())
         if event.action in ("die", "destroy"):
-            self._inspected.pop(event.container_id, None)
+            self.forget_inspection(event.container_id)
             self._next_poll_at.pop(event.container_id, None)
             self._used_labels.pop(event.container_id, None)
 
     def remember(self, container: RunningContainer) -> None:
         """Keep an inspection for `report_signal`. `weave attach` may give the container a record later."""
         self._inspected[container.id] = container
+
+    def is_inspected(self, container_id: str) -> bool:
+        return container_id in self._inspected
+
+    def forget_inspection(self, container_id: str) -> None:
+        self._inspected.pop(container_id, None)
 
     async def report_signal(self, container_id: str) -> None:
         """Mark a container as stopping if it has received its stop signal, without calling Docker."""
@@ -74,35 +82,71 @@ class RecordPublisher:
     def is_published(self, container_id: str) -> bool:
         return container_id in self._published
 
-    async def read_published(self) -> Collection[str]:
-        """Return the containers of which the router has a record, whichever process put it."""
-        self._published = {record.id for record in await self._router.list_containers()}
-        return tuple(self._published)
+    def expect(self, container_id: str) -> None:
+        """Note that an attach may have put the container's record."""
+        self._published.add(container_id)
 
-    async def complete(self, listed: RunningContainer) -> RunningContainer:
-        """Add what is known about a container to its description from Docker's list."""
-        if inspected := self._inspected.get(listed.id):
-            return add_inspection(listed, inspected)
-        records = await self._router.list_containers(with_former=True)
-        return next((add_record(listed, record) for record in records if record.id == listed.id), listed)
+    async def read_published(self) -> Set[str]:
+        """Return the containers that have had a record, whichever process put it."""
+        self._published.update([record.id for record in await self._router.list_containers(with_former=True)])
+        return frozenset(self._published)
 
-    async def update(self, container: RunningContainer) -> ContainerRecord | None:
-        """Put or remove a container's record, and return it."""
+    async def update(self, container: RunningContainer, *, renews: bool = False) -> None:
+        """Put or remove a container's record. renews: also restore the names that were removed by hand."""
         self.remember(container)
+        await self._publish(container, renews=renews)
+
+    async def update_listed(self, listed: RunningContainer, *, renews: bool) -> None:
+        """Put the record of a busy or damaged container, from its row in Docker's list and what is known."""
+        if known := self._inspected.get(listed.id) or await self._docker.call(
+            read_saved_container, listed.id
+        ):
+            await self.update(add_inspection(listed, known), renews=renews)
+            return
+        former = await self._find_record(listed.id, with_former=True)
+        container = add_record(listed, former) if former else listed
+        # Another process may know the container better, so its record stays unless an interface is gone.
+        current = await self._find_record(listed.id, with_former=False)
+        if current is None or not all(is_link_present(each.interface) for each in current.endpoints):
+            await self._publish(container, renews=renews)
+
+    async def _find_record(self, container_id: str, *, with_former: bool) -> ContainerRecord | None:
+        records = await self._router.list_containers(with_former=with_former)
+        return next((record for record in records if record.id == container_id), None)
+
+    async def _publish(self, container: RunningContainer, *, renews: bool) -> None:
+        """Repeat this if an attach or a detach has changed the interface, because its record may be newer."""
         if any(endpoint.network_id not in self._scopes for endpoint in list_connected(container)):
             self._scopes = await self._docker.call(list_name_scopes)
-        if (record := make_record(container, self._scopes)) is not None:
-            if left_s := self._stop_signals.time_left(container, read_steady()):
-                record = record._replace(health=Health.STOPPING)
-                self._refresh_later(container.id, left_s)  # it may survive the signal
-            if container.is_health_presumed:
-                self._poll_health(container.id)
-            details = make_details(container, await self._read_used_labels(container))
-            self._published.add(container.id)
-            await self._router.put_container(record, details)
-        elif container.id in self._published:
-            await self.remove(container.id)
-        return record
+        labels = await self._read_used_labels(container)
+        record = make_record(container, self._scopes)
+        while True:
+            if record is not None:
+                await self._put(container, record, labels, renews=renews)
+            elif container.id in self._published:
+                await self.remove(container.id)
+                # If it has just been restarted, the removed record may be a new one from another process.
+                self._refresh(container.id)
+                return
+            if record is None or (current := make_record(container, self._scopes)) == record:
+                return
+            record = current
+
+    async def _put(
+        self,
+        container: RunningContainer,
+        record: ContainerRecord,
+        labels: tuple[str, ...] | None,
+        *,
+        renews: bool,
+    ) -> None:
+        if left_s := self._stop_signals.time_left(container, read_steady()):
+            record = record._replace(health=Health.STOPPING)
+            self._refresh_later(container.id, left_s)  # it may survive the signal
+        if container.is_health_presumed:
+            self._poll_health(container.id)
+        self._published.add(container.id)
+        await self._router.put_container(record, make_details(container, labels), renews=renews)
 
     async def _read_used_labels(self, container: RunningContainer) -> tuple[str, ...] | None:
         pid, labels = self._used_labels.get(container.id, (0, None))
@@ -123,7 +167,17 @@ class RecordPublisher:
             self._next_poll_at[container_id] = now + _HEALTH_POLL_S
             self._refresh_later(container_id, _HEALTH_POLL_S)
 
-    async def remove(self, container_id: str) -> None:
+    def _refresh_later(self, container_id: str, delay_s: float) -> None:
+        def refresh() -> None:
+            if container_id in self._published:
+                self._refresh(container_id)
+
+        asyncio.get_running_loop().call_later(delay_s, refresh)
+
+    def forget(self, container_id: str) -> None:
         self._published.discard(container_id)
-        self._inspected.pop(container_id, None)
+        self.forget_inspection(container_id)
+
+    async def remove(self, container_id: str) -> None:
+        self.forget(container_id)
         await self._router.remove_container(container_id)

@@ -58,6 +58,9 @@ class WorkQueue(asyncio.Queue[Work]):
         self.inspecting[run] = container_id
         inspection.add_done_callback(lambda _: self.put_nowait(run))
 
+    def is_inspecting(self, container_id: str) -> bool:
+        return container_id in self.inspecting.values()
+
     def invalidate(self, container_id: str) -> None:
         """Repeat a container's pending inspections, so that none undoes an event that has overtaken it."""
         self._outdated.update(work for work, key in self.inspecting.items() if key == container_id)

@@ -13,19 +13,35 @@ from weave_cli.router_api.endpoints import JSON_TYPE, Call, Form, make_path
 from weave_cli.router_api.responses import Response
 
 
-def put_container(record: ContainerRecord, details: ContainerDetails | None = None) -> Call[None]:
-    """Add or replace the record of a container on this host. Does nothing if the router keeps no records.
+class OutdatedRouterError(RouterError):
+    def __init__(self, consequence: str) -> None:
+        super().__init__(f"{consequence}, because the running router is outdated. Run: weave relaunch")
 
-    Put all records again when the router's instance changes.
+
+def put_container(
+    record: ContainerRecord, details: ContainerDetails | None = None, *, renews: bool = False
+) -> Call[None]:
+    """Add or replace the record of a container on this host. Does nothing without weaveDNS.
+
+    Put all records again when the router's instance changes. Raises OutdatedRouterError.
+    renews: also restore those of its names that were removed by hand.
     """
+
+    def read(response: Response) -> None:
+        responses.check_present(response)
+        if response.status == 204 and record.domain_names:
+            raise OutdatedRouterError(f"{record.name} has no name in weaveDNS yet")
+
     form: Form = (("record", json.dumps(format_record(record))),)
     if details is not None:
         form += (("details", json.dumps(format_details(details))),)
-    return Call(method="PUT", path=make_path("container", record.id), form=form, read=responses.check_present)
+    if renews:
+        form += (("renew", "true"),)
+    return Call(method="PUT", path=make_path("container", record.id), form=form, read=read)
 
 
 def remove_container(container: str) -> Call[None]:
-    """Remove the record of a container on this host. Idempotent."""
+    """Remove the record of a container on this host, and its names for those addresses. Idempotent."""
     return Call(method="DELETE", path=make_path("container", container), read=responses.check_present)
 
 
@@ -36,7 +52,7 @@ def put_connected_containers(containers: Iterable[str]) -> Call[None]:
 
 
 def list_containers(*, with_former: bool = False) -> Call[list[ContainerRecord]]:
-    """The records that were put on this host; empty if the router keeps none. The report has all hosts'.
+    """The records that were put on this host; empty without weaveDNS. The report has all hosts'.
 
     with_former: include those that a restarted router still serves from its previous run.
     """
@@ -89,17 +105,15 @@ def disable_discovery(name: str) -> Call[None]:
     return Call(method="DELETE", path=make_path("discovery", name), read=responses.check)
 
 
+def _read_discovery(response: Response) -> list[DiscoveryStatus] | None:
+    rows: list[DiscoveryStatus] | None = responses.find_json(response)
+    if any(DiscoveryStatus.__required_keys__.difference(row) for row in rows or ()):
+        raise OutdatedRouterError("cannot read the state of discovery")
+    return rows
+
+
 def _read_containers(response: Response) -> list[ContainerRecord]:
     try:
         return [parse_record(row) for row in responses.find_json(response) or ()]
     except UsageError as error:
         raise RouterError(f"the router returned an {error}") from error
-
-
-def _read_discovery(response: Response) -> list[DiscoveryStatus] | None:
-    if response.status == 404:
-        return None
-    # Earlier routers do not send these keys.
-    keys = ("withheldLabels", "usedLabels", "olderHosts", "refusedPrefixes")
-    defaults: dict[str, list[str]] = {key: [] for key in keys}
-    return [defaults | row for row in responses.read_json(response)]

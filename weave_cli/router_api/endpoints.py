@@ -276,18 +276,13 @@ def add_name(
     *,
     check_alive: bool = False,
     keep: bool = False,
-    local_subnet: str = "",
-    is_hostname: bool = False,
 ) -> Call[None]:
     """Register a DNS name; one outside the domain is ignored.
 
     keep: the name survives a restart of the router, as long as the container has the address.
-    local_subnet: the address's subnet if its network is local to this host; the name is then not gossiped.
-    is_hostname: the name is the container's hostname, which reverse lookups return.
     """
     path = make_path("name", container, format_address(address))
-    local = (("local-subnet", local_subnet),) if local_subnet else ()
-    form = (("fqdn", fqdn), *local, *_flags(check_alive=check_alive, keep=keep, hostname=is_hostname))
+    form = (("fqdn", fqdn), *_flags(check_alive=check_alive, keep=keep))
     return Call(method="PUT", path=path, form=form, read=responses.check)
 
 

@@ -101,8 +101,6 @@ class NameRecord(NamedTuple):
     origin: int
     address: int
     fqdn: str
-    local_subnet: str = ""
-    """The address's subnet if its network is local to this host; other hosts do not know such a name."""
 
 
 def check(response: Response, *, refused: Code | None = None) -> None:
@@ -209,7 +207,6 @@ def read_names(response: Response) -> list[NameRecord]:
             origin=row["Origin"],
             address=parse_any_address(row["Addr"]),
             fqdn=row["Hostname"],
-            local_subnet=row.get("LocalSubnet", ""),
         )
         for row in read_json(response) or ()
         if not row["Tombstone"]

@@ -13,8 +13,10 @@ import pytest
 
 from tests.kernel.harness.namespaces import Host, Underlay, call_in
 from weave_cli.base.errors import HostError
-from weave_cli.host.devices.bindings import list_bindings
+from weave_cli.host.devices import guest
+from weave_cli.host.devices.bindings import list_bindings, list_bound_addresses
 from weave_cli.host.devices.guest import attach_guest, detach_guest, read_guest, restore_guest
+from weave_cli.host.devices.named_addresses import list_named
 from weave_cli.host.firewall.facts import FirewallFacts
 from weave_cli.host.netlink.netns import call_in_namespace, is_in_our_namespace, read_interfaces
 from weave_cli.host.network import prepare_bridge
@@ -43,8 +45,8 @@ class Container:
     def from_host(self, function: Callable[[], T]) -> T:
         return call_in(self.host.namespace, function)
 
-    def attach(self, *cidrs: Cidr, multicast: bool = True) -> None:
-        self.from_host(lambda: attach_guest(self.pid, cidrs, wants_multicast_route=multicast))
+    def attach(self, *cidrs: Cidr, multicast: bool = True, dns: bool = True) -> None:
+        self.from_host(lambda: attach_guest(self.pid, cidrs, wants_multicast_route=multicast, wants_dns=dns))
 
     def read(self) -> tuple[Cidr, ...] | None:
         return self.from_host(lambda: read_guest(self.pid))
@@ -68,6 +70,37 @@ def container(underlay: Underlay) -> Iterator[Container]:
     container = Container(host, "guest")
     yield container
     container.end()
+
+
+def test_without_dns_is_stored_with_the_interface_for_the_addresses_of_that_attach(
+    container: Container,
+) -> None:
+    port = f"vethwepl{container.pid}"
+
+    def read_named() -> list[int]:
+        return container.from_host(lambda: list_named(port, list_bound_addresses(port)))
+
+    container.attach(ONE)
+    assert read_named() == [ONE.address]
+    container.attach(ONE, OTHER, dns=False)
+    assert read_named() == [ONE.address]
+    container.from_host(lambda: detach_guest(container.pid, [ONE]))
+    container.attach(ONE, dns=False)
+    assert read_named() == []
+    container.attach(OTHER)
+    assert read_named() == [OTHER.address]
+
+
+def test_missing_bindings_are_recorded_only_if_the_kernel_lists_no_addresses(
+    container: Container, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    port = f"vethwepl{container.pid}"
+    container.attach(ONE)
+    container.host.run(f"ip link set {port} alias ''")
+    for on_interface, expected in (([ONE], []), ([], [ONE.address])):
+        monkeypatch.setattr(guest, "read_peer_addresses", lambda _, cidrs=on_interface: cidrs)
+        container.from_host(lambda: guest.ensure_readable_addresses(container.pid))
+        assert container.from_host(lambda: list_bound_addresses(port)) == expected
 
 
 def host_end(container: Container) -> dict[str, object]:

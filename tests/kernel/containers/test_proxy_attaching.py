@@ -25,11 +25,11 @@ from weave_cli.host.devices.guest import is_entrypoint_released, release_entrypo
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.proxy.http.exchange import Request, RequestRejectedError, parse_target
 from weave_cli.proxy.http.http1 import Headers
-from weave_cli.proxy.registrar import ProxyRegistrar
 from weave_cli.proxy.rewriting.attacher import Attacher, AttachError
 from weave_cli.proxy.rewriting.exchanges import Exec
 from weave_cli.proxy.rewriting.proxied import read_proxied
 from weave_cli.proxy.rewriting.queries import Queries
+from weave_cli.registrar.registrar import Registrar
 from weave_cli.registrar.router_monitor import RouterMonitor
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.responses import AllocatorState
@@ -96,7 +96,7 @@ async def _running_attacher(
             settings = waiting.docker.settings(WEAVE_HTTP_ADDR=address)
             async with AsyncRouterClient(address) as client:
                 docker, monitor = AsyncDockerClient(settings), RouterMonitor(client, interval_s=0.05)
-                registrar = ProxyRegistrar(docker, client, monitor, wants_dns=True)
+                registrar = Registrar(docker, client, monitor)
                 attacher = Attacher(docker, client, settings, options or RewritingOptions(), registrar)
                 tasks = [asyncio.create_task(service.run()) for service in (monitor, registrar)]
                 try:

@@ -4,6 +4,7 @@ import json
 from collections.abc import Iterator
 from contextlib import nullcontext
 from pathlib import Path
+from urllib.parse import parse_qs
 
 import pytest
 
@@ -12,14 +13,15 @@ from tests.fakes.docker_engine import FakeContainer, FakeEngine
 from tests.fakes.guests import FakeGuests
 from tests.fakes.reporter import FakeReporter
 from tests.fakes.router_http import CannedRouterApi, serving
-from weave_cli.attach import address_claims, address_use, route_overlap, router_restore
+from weave_cli.attach import address_claims, address_use, records, route_overlap, router_restore
 from weave_cli.attach import container as container_module
 from weave_cli.attach.container import AttachOptions, OnFailure
-from weave_cli.base.constants import EXPOSE_OWNER
+from weave_cli.base.constants import EXPOSE_OWNER, HOST_LINK_PREFIX
 from weave_cli.base.errors import DockerError, HostError, RouterError, UsageError
 from weave_cli.base.settings import read_settings
 from weave_cli.engine.container_values import NotRunningError
-from weave_cli.net.addresses import Cidr, parse_cidr, split_address_specs
+from weave_cli.net.addresses import Cidr, format_address, parse_cidr, split_address_specs
+from weave_cli.router_api.container_records import parse_record
 from weave_cli.router_api.sync import RouterClient
 
 _PID = 7
@@ -33,7 +35,16 @@ def guests(monkeypatch: pytest.MonkeyPatch) -> FakeGuests:
     monkeypatch.setattr(route_overlap, "find_overlap", lambda *_: None)
     monkeypatch.setattr(address_claims, "explain_unreachable", lambda error, _: error)
     monkeypatch.setattr(address_claims, "is_router_down", lambda _: True)
-    return fake_guests.install(monkeypatch, container_module)
+    guests = fake_guests.install(monkeypatch, container_module)
+    fake_guests.install(monkeypatch, records, guests)
+
+    def read_peer_addresses(link: str) -> tuple[Cidr, ...]:
+        return guests.attached.get(int(link.removeprefix(HOST_LINK_PREFIX)), ())
+
+    monkeypatch.setattr(records, "read_peer_addresses", read_peer_addresses)
+    monkeypatch.setattr(records, "is_link_present", read_peer_addresses)
+    monkeypatch.setattr(router_restore, "ensure_readable_addresses", lambda _: None)
+    return guests
 
 
 @pytest.fixture
@@ -56,10 +67,10 @@ def api(box: FakeContainer) -> Iterator[CannedRouterApi]:
         f"POST /ip/{box.id}/10.32.8.0/24": (200, "10.32.8.1/24"),
         f"GET /ip/{box.id}/10.32.8.0/24": (200, "10.32.8.1/24"),
         f"PUT /ip/{box.id}/10.2.1.1/24": (204, ""),
+        f"PUT /container/{box.id}": (200, ""),
         **{
-            f"{method} /name/{box.id}/{address}{query}": (204, "")
+            f"DELETE /name/{box.id}/{address}": (204, "")
             for address in ("10.32.0.1", "10.32.8.1", "10.2.1.1")
-            for method, query in (("PUT", ""), ("DELETE", ""), ("DELETE", "?fqdn=box.weave.local"))
         },
         **{f"DELETE /ip/{box.id}/{address}": (204, "") for address in ("10.32.0.1", "10.32.8.1", "10.2.1.1")},
     }
@@ -68,12 +79,16 @@ def api(box: FakeContainer) -> Iterator[CannedRouterApi]:
 
 
 def attach(
-    engine: FakeEngine, address: str, arguments: str = "box", options: AttachOptions | None = None
+    engine: FakeEngine,
+    address: str,
+    arguments: str = "box",
+    options: AttachOptions | None = None,
+    reporter: FakeReporter | None = None,
 ) -> tuple[Cidr, ...]:
     specs, (name,) = split_address_specs(arguments.split())
     settings = read_settings({"WEAVE_HTTP_ADDR": address})
     return container_module.attach(
-        engine.client, settings, name, specs, options or AttachOptions(), FakeReporter()
+        engine.client, settings, name, specs, options or AttachOptions(), reporter or FakeReporter()
     )
 
 
@@ -86,8 +101,19 @@ def detach(
 
 
 def requests_to(api: CannedRouterApi, box: FakeContainer) -> list[str]:
-    """The router's requests with their form data, and with the container's ID replaced by `ID`."""
-    return [f"{request} {body}".replace(box.id, "ID").strip() for request, body in api.asked]
+    """The router's requests with their form data, and with the container's ID replaced by `ID`.
+
+    A record is reduced to its names.
+    """
+    lines = []
+    for request, body in api.asked:
+        if request.startswith("PUT /container/"):
+            entries = parse_record(json.loads(parse_qs(body)["record"][0])).domain_names or ()
+            names = (f"{entry.hostname}={format_address(entry.address)}" for entry in entries)
+            lines.append(" ".join((request, *names)))
+        else:
+            lines.append(f"{request} {body}".strip())
+    return [line.replace(box.id, "ID") for line in lines]
 
 
 def test_addresses_are_returned_in_order_and_named(
@@ -102,9 +128,7 @@ def test_addresses_are_returned_in_order_and_named(
         "PUT /ip/ID/10.2.1.1/24 check-alive=true",
         "POST /ip/ID check-alive=true",
         *(f"GET /ipinfo/ipv6subnet/{cidr}" for cidr in cidrs),
-        "PUT /name/ID/10.32.8.1 fqdn=box.weave.local&check-alive=true&hostname=true",
-        "PUT /name/ID/10.2.1.1 fqdn=box.weave.local&check-alive=true&hostname=true",
-        "PUT /name/ID/10.32.0.1 fqdn=box.weave.local&check-alive=true&hostname=true",
+        "PUT /container/ID box.weave.local.=10.32.8.1 box.weave.local.=10.2.1.1 box.weave.local.=10.32.0.1",
     ]
 
 
@@ -127,16 +151,49 @@ def test_name_without_domain_is_not_registered(
 ) -> None:
     box.hostname, box.domainname = hostname, domainname
     attach(engine, api.address)
-    assert not any("/name/" in request for request in requests_to(api, box))
+    assert requests_to(api, box)[-1] == "PUT /container/ID"
 
 
 def test_without_dns_registers_no_names_and_dns_errors_are_ignored(
     engine: FakeEngine, box: FakeContainer, api: CannedRouterApi
 ) -> None:
     attach(engine, api.address, options=AttachOptions(wants_dns=False))
-    assert not any("/name/" in request for request in requests_to(api, box))
-    api.answers = {key: value for key, value in api.answers.items() if "/name/" not in key}
+    assert requests_to(api, box)[-1] == "PUT /container/ID"
+    api.answers[f"PUT /container/{box.id}"] = (500, "failed")
     assert attach(engine, api.address)
+
+
+@pytest.mark.parametrize(
+    ("status", "wants_dns", "warns"),
+    [(204, True, True), (204, False, False), (200, True, False), (404, True, False)],
+)
+def test_router_that_does_not_confirm_the_names_must_be_relaunched(
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, status: int, wants_dns: bool, warns: bool
+) -> None:
+    api.answers[f"PUT /container/{box.id}"] = (status, "")
+    reporter = FakeReporter()
+    assert attach(engine, api.address, options=AttachOptions(wants_dns=wants_dns), reporter=reporter)
+    assert [notice.endswith("Run: weave relaunch") for notice in reporter.notices] == [True] * warns
+
+
+def test_record_is_put_again_if_the_container_has_changed_meanwhile(
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests
+) -> None:
+    guests.on_attach = lambda: setattr(box, "hostname", "new.weave.local")
+    attach(engine, api.address)
+    assert requests_to(api, box)[-1] == "PUT /container/ID new.weave.local.=10.32.0.1"
+
+
+def test_address_that_a_sidecar_adds_to_the_shared_interface_is_named(
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests, monkeypatch
+) -> None:
+    sidecar = engine.add("sidecar", pid=8, host_config={"NetworkMode": f"container:{box.id}"})
+    api.answers[f"POST /ip/{sidecar.id}"] = (200, "10.32.0.2/12")
+    monkeypatch.setattr(
+        container_module, "attach_guest", lambda _, *rest, **options: guests.attach(_PID, *rest, **options)
+    )
+    attach(engine, api.address, "sidecar")
+    assert requests_to(api, box)[-1] == "PUT /container/ID box.weave.local.=10.32.0.2"
 
 
 def test_hosts_file_is_rewritten_on_request(
@@ -346,9 +403,13 @@ def test_detach_warns_about_missing_addresses(
 
 
 def test_restore_registers_attached_containers(
-    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, monkeypatch: pytest.MonkeyPatch
+    engine: FakeEngine,
+    box: FakeContainer,
+    api: CannedRouterApi,
+    guests: FakeGuests,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    guests = fake_guests.install(monkeypatch, address_use)
+    fake_guests.install(monkeypatch, address_use, guests)
     guests.attached[_PID] = (parse_cidr("10.2.1.1/24"), parse_cidr("10.3.1.1/24"))
     guests.dead.add(8)
     engine.add_container("ends", status="running", pid=8)
@@ -360,9 +421,20 @@ def test_restore_registers_attached_containers(
         "GET /ip",
         f"PUT /ip/ID/10.2.1.1/24 {claim}",
         f"PUT /ip/ID/10.3.1.1/24 {claim}",
-        "PUT /name/ID/10.2.1.1 fqdn=box.weave.local&check-alive=true&hostname=true",
-        "PUT /name/ID/10.3.1.1 fqdn=box.weave.local&check-alive=true&hostname=true",
+        "PUT /container/ID box.weave.local.=10.2.1.1 box.weave.local.=10.3.1.1",
     ]
+    assert reporter.notices == []
+
+
+def test_restore_names_attached_containers_after_a_rollback(
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests, monkeypatch
+) -> None:
+    fake_guests.install(monkeypatch, address_use, guests)
+    guests.attached[_PID] = (parse_cidr("10.2.1.1/24"),)
+    api.answers[f"PUT /container/{box.id}"] = (204, "")
+    reporter = FakeReporter()
+    router_restore.restore_router_state(engine.client, RouterClient(api.address), reporter)
+    assert requests_to(api, box)[-1] == "PUT /name/ID/10.2.1.1 fqdn=box.weave.local."
     assert reporter.notices == []
 
 

@@ -163,7 +163,6 @@ def _save_plugin(path: Path, value: Any) -> None:
         for cidr, state in value["addresses"]:
             journal.save_address(cidr, state)
         journal.save_container("abc", value["containers"], "db")
-        journal.save_names("abc", [(address, fqdn) for _, address, fqdn in value["names"]])
         journal.save_fact("a fact", value["fact"])
 
 
@@ -176,7 +175,6 @@ def _load_plugin(path: Path) -> Any:
             "addresses": journal.list_addresses(),
             "containers": journal.list_container_addresses(),
             "ids": journal.read_container_ids(),
-            "names": journal.list_names(),
             "fact": journal.find_fact("a fact"),
         }
 
@@ -333,10 +331,6 @@ FILES = {
                 )
             ],
             "ids": {"db": "abc"},
-            "names": [
-                ("abc", _CIDR.address, "db.weave.local."),
-                ("abc", parse_any_address("fd00::2"), "db.weave.local."),
-            ],
             "fact": "yes",
         },
         _save_plugin,

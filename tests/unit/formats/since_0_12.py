@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
-from tests.unit.formats.format import NOW, ONE, TWO, json_message, router_texts
+from tests.unit.formats.format import NOW, ONE, RECORD, TWO, json_message, router_texts
+from weave_cli.net.addresses import parse_cidr
 from weave_cli.router.discovery.consent import Consent
 from weave_cli.router.dns.records import messages as records
+from weave_cli.router.dns.records.replication import FormerRecords
+from weave_cli.router.dns.records.snapshot import save_record_snapshot, take_record_snapshot
 from weave_cli.router.peers.other_addresses import OTHER_ADDRESSES_KEY, OtherAddresses
 from weave_cli.router.placements.channel import Entry, Greeting, Update, decode_update
 from weave_cli.router.placements.subsystem import load_placements, save_placements
+from weave_cli.router_api.container_records import DomainNames
 from weave_cli.router_api.placements import CutOff, HostPlacements, PlacedService, Placement, Source, Takeover
 from weave_cli.store.database import Store
 
@@ -36,6 +40,12 @@ _OWN = _SHARED._replace(
 )
 _CUT_OFFS = (CutOff(id="c3", project="blog", service="wiki", host="7a:00:00:00:00:02", networks=("lan",)),)
 _ENTRIES = {ONE: Entry(version=int(NOW), host=HostPlacements(placements=(_SHARED,), cut_offs=_CUT_OFFS))}
+_NAMES = DomainNames(
+    RECORD.endpoints[0].addresses[0],
+    "db.weave.local.",
+    ("shop-db-1", "sql.weave.local."),
+    parse_cidr("10.32.8.0/24"),
+)
 
 
 def _load_prefixes(store: Store) -> tuple[str, ...]:
@@ -58,6 +68,12 @@ SINCE_0_12 = {
         (HostPlacements(placements=(_OWN,), cut_offs=_CUT_OFFS), _ENTRIES),
         lambda store, value: save_placements(store, *value),
         load_placements,
+    ),
+    # `PUT /container` has the same record.
+    "stored record snapshot with names": router_texts(
+        [FormerRecords(origin=ONE, uid=11, records=[RECORD._replace(domain_names=(_NAMES,))])],
+        lambda store, hosts: save_record_snapshot(store, hosts, NOW),
+        lambda store: take_record_snapshot(store, NOW),
     ),
     "containers update with stopped ones": json_message(
         records.Update(records.Stamp(uid=11, version=4), 2, {}, stopped=frozenset({"4f2a0c1d9b3e"})),

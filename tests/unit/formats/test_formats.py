@@ -68,6 +68,8 @@ def test_the_sample_is_written(name):
         return
     if name.endswith(" database"):
         written, sample = written["rows"], sample["rows"]
+        # The plugin of 0.11.0 creates this table if it is missing, and fills it from Docker.
+        sample = {table: rows for table, rows in sample.items() if table != "names"}
     sample = parse_nested(sample)
     assert without_additions(parse_nested(written), sample) == sample
 

@@ -37,10 +37,6 @@ def test_records_survive_a_crash(path: str) -> None:
     journal.save_join("e1", "/var/run/docker/netns/s1", route=MulticastRoute.EXACT)
     journal.save_address(CIDR, State.GRANTED)
     journal.save_fact("engine shares networks", "no")
-    for address in (ADDRESS + 1, ADDRESS):
-        journal.save_names("c1", [(address, "a.weave.local."), (address, "b.weave.local.")])
-    journal.save_names("c2", [(ADDRESS, "c.weave.local.")])
-    journal.save_names("c2", [])
 
     again = Journal(path)  # the first one was never closed, as after SIGKILL
     assert again.find_network("n1") == CONFIG
@@ -50,7 +46,6 @@ def test_records_survive_a_crash(path: str) -> None:
     assert again.has_route("/var/run/docker/netns/s1", MulticastRoute.EXACT, excluding="e2")
     assert again.list_addresses() == [(CIDR, State.GRANTED)]
     assert again.find_fact("engine shares networks") == "no"
-    assert again.list_names() == [("c1", ADDRESS, "a.weave.local."), ("c1", ADDRESS, "b.weave.local.")]
     again.close()
     journal.close()
 

@@ -5,6 +5,7 @@ import pytest
 from tests.fakes.until import until
 from tests.unit.plugin.registrar_host import running_registrar
 from tests.unit.plugin.started_containers import start
+from weave_cli.registrar import record_publisher
 from weave_cli.router_api.container_records import Health
 
 _PASSED = {"Start": "2026-01-01T07:00:30.123456789-05:00", "ExitCode": 0}
@@ -31,10 +32,10 @@ async def test_last_check_counts_after_a_pause(log, expected):
 
 
 async def test_check_that_fails_after_a_pause_is_noticed_without_an_event(monkeypatch):
-    monkeypatch.setattr("weave_cli.registrar.record_publisher._HEALTH_POLL_S", 0.02)
+    monkeypatch.setattr(record_publisher, "_HEALTH_POLL_S", 0.02)
     async with running_registrar() as host:
         web, record = await start(host, health="unhealthy", health_log=[_PASSED])
         assert record.health is Health.HEALTHY
-        await until(lambda: sum(f"PUT /container/{web.id}" in line for line in host.router.requests) > 5)
+        await until(lambda: sum(f"PUT /container/{web.id}" in line for line in host.client.requests) > 5)
         web.health_log.append(_FAILED)
         await until(lambda: host.router.records[web.id].health is Health.UNHEALTHY)

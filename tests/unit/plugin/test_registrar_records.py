@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import logging
 from typing import Any
 
 import pytest
@@ -14,7 +13,13 @@ from tests.unit.plugin.started_containers import start
 from weave_cli.base.constants import HOST_LINK_PREFIX, ISOLATED_OPTION, SHARED_KEY_OPTION, host_link
 from weave_cli.engine.events import ContainerEvent, read_event
 from weave_cli.net.addresses import parse_address
-from weave_cli.router_api.container_records import ContainerRecord, EndpointRecord, Health, format_record
+from weave_cli.router_api.container_records import (
+    ContainerRecord,
+    DomainNames,
+    EndpointRecord,
+    Health,
+    format_record,
+)
 
 _SUBNET = [{"Subnet": "10.32.0.0/24"}]
 
@@ -26,7 +31,7 @@ _SUBNET = [{"Subnet": "10.32.0.0/24"}]
         {"aliases": ("api", "a.b"), "dns_names": ("web", "api", "a.b", "0123456789ab", "box")},
     ],
 )
-async def test_record_has_dockers_names_and_precedes_the_names_in_the_domain(fields: dict[str, Any]) -> None:
+async def test_record_has_dockers_names_and_those_for_the_domain(fields: dict[str, Any]) -> None:
     async with running_registrar() as host:
         labels, links = {"com.docker.compose.service": "api"}, ("db:sql", "/cache:/web/redis", "x:x", "y")
         web, record = await start(host, labels=labels, health="starting", links=links, **fields)
@@ -38,14 +43,15 @@ async def test_record_has_dockers_names_and_precedes_the_names_in_the_domain(fie
             interface=host_link("net-web"),
             links=(("sql", "db"), ("redis", "cache")),
         )
-        assert record == ContainerRecord(web.id, "web", "api", Health.STARTING, (endpoint,))
-        await until(lambda: host.router.names)
+        names = (DomainNames(endpoint.addresses[0], names=("web", "a.b.")),)
+        assert record == ContainerRecord(
+            web.id, "web", "api", Health.STARTING, (endpoint,), domain_names=names
+        )
         host.end(web)
         await until(lambda: not host.router.records)
-        changes = [line.split("/")[:2] for line in host.router.requests if web.id in line]
+        changes = [line.split("/")[:2] for line in host.client.requests if web.id in line]
         assert changes == [
             ["PUT ", "container"],
-            ["PUT ", "name"],
             ["DELETE ", "name"],
             ["DELETE ", "container"],
         ]
@@ -74,26 +80,25 @@ async def test_scope_of_the_names(row: dict[str, Any], expected: tuple[str, bool
 async def test_record_follows_health_rename_router_restart_and_disconnect() -> None:
     async with running_registrar() as host:
         web, _ = await start(host, health="starting")
-        records = host.router.records
         web.health = "healthy"
         event = read_event({"Type": "container", "Action": "health_status: healthy", "Actor": {"ID": web.id}})
         assert event is not None
         host.registrar.on_event(event)
-        await until(lambda: records[web.id].health is Health.HEALTHY)
+        await until(lambda: host.router.records[web.id].health is Health.HEALTHY)
         web.health, web.is_paused = "unhealthy", True
         host.container_event("pause", web)
-        await until(lambda: records[web.id].health is Health.PAUSED)
+        await until(lambda: host.router.records[web.id].health is Health.PAUSED)
         web.is_paused = False
         host.container_event("unpause", web)
-        await until(lambda: records[web.id].health is Health.UNHEALTHY)
+        await until(lambda: host.router.records[web.id].health is Health.UNHEALTHY)
         web.name = "shop"
-        host.registrar.on_event(ContainerEvent("rename", web.id, old_name="web"))
-        await until(lambda: records[web.id].endpoints[0].names == ("shop",))
-        host.router.restart_forgetting_names()
-        await until(lambda: records)
+        host.registrar.on_event(ContainerEvent("rename", web.id))
+        await until(lambda: host.router.records[web.id].endpoints[0].names == ("shop",))
+        await host.router.restart()
+        await until(lambda: host.router.records)
         del web.addresses["net"]
         host.network_event("disconnect", web)
-        await until(lambda: not records)
+        await until(lambda: not host.router.records)
 
 
 async def test_resync_repairs_records_of_other_processes() -> None:
@@ -104,7 +109,8 @@ async def test_resync_repairs_records_of_other_processes() -> None:
             host.engine.add("x", is_running=False),
         )
         for container in (attached, stopped):
-            host.router.records[container.id] = ContainerRecord(container.id, "", health=Health.STARTING)
+            host.router.real.names.put_container(ContainerRecord(container.id, "", health=Health.STARTING))
+        host.set_attached(attached, "10.32.0.9/12")
         host.registrar.resync()
         await until(lambda: [record.health for record in host.router.records.values()] == [Health.HEALTHY])
         (endpoint,) = host.router.records[attached.id].endpoints
@@ -116,15 +122,3 @@ async def test_excess_names_are_dropped_so_that_the_router_accepts_the_record() 
         _, record = await start(host, aliases=("x" * 256, *(f"{number:0255}" for number in range(300))))
         assert record.endpoints[0].names[:2] == ("web", "0" * 255)
         assert len(json.dumps(format_record(record))) < 64 * 1024
-
-
-async def test_older_router_gets_the_names_without_warnings(caplog: pytest.LogCaptureFixture) -> None:
-    async with running_registrar() as host:
-        host.router.keeps_records = False
-        web = host.container("web")
-        host.start(web)
-        await host.wait_for_names(web, "web.weave.local.=10.32.0.1")
-        host.container_event("pause", web)
-        host.end(web)
-        await until(lambda: f"DELETE /container/{web.id}" in host.router.requests)
-    assert not [record for record in caplog.records if record.levelno >= logging.WARNING]

@@ -10,6 +10,7 @@ from tests.unit.plugin.registrar_host import running_registrar
 from tests.unit.plugin.started_containers import start
 from weave_cli.engine.container_values import require_running
 from weave_cli.engine.events import ContainerEvent, read_event
+from weave_cli.registrar import stop_signals
 from weave_cli.registrar.stop_signals import StopSignals
 from weave_cli.router_api.container_records import Health, format_record, parse_record
 
@@ -40,7 +41,7 @@ def test_only_the_stop_signal_counts(config, signal, seconds):
 
 
 async def test_container_that_survives_its_stop_signal_returns(monkeypatch):
-    monkeypatch.setattr("weave_cli.registrar.stop_signals._DEFAULT_TIMEOUT_S", 0)
+    monkeypatch.setattr(stop_signals, "_DEFAULT_TIMEOUT_S", 0)
 
     async with running_registrar() as host:
         web, _ = await start(host)
@@ -61,8 +62,8 @@ async def test_record_returns_if_its_removal_arrives_after_the_restart(monkeypat
             await remove(container_id)
 
         monkeypatch.setattr(host.client, "remove_container", remove_after_restart)
-        host.absent_links.add(interface)  # it exits just after the inspection that follows its signal
-        host.registrar.on_event(ContainerEvent("kill", web.id, signal=9))
+        host.absent_links.add(interface)  # it exits just after the inspection that follows an event
+        host.container_event("unpause", web)
         await until(lambda: interface not in host.absent_links)
         await host.wait_for_queue()
         assert host.router.records.get(web.id) == record

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from weave_cli.attach.address_claims import find_addresses
 from weave_cli.attach.bridge import firewall_facts
 from weave_cli.attach.container import container_errors, list_kept
-from weave_cli.attach.records import list_names
 from weave_cli.base.constants import BRIDGE, EXPOSE_OWNER, GUEST_LINK
 from weave_cli.base.errors import RouterError
 from weave_cli.base.plan import PlannedAction, removal
@@ -56,9 +55,7 @@ def plan_detach(
     yield from (removal("address", str(cidr), f"from container {name}") for cidr in removed)
     if current is not None and set(current) <= set(cidrs):
         yield removal("interface", GUEST_LINK, f"of container {name}")
-    yield from _plan_address_release(
-        api, settings, container.id, unused, allocated, list_names(api, container)
-    )
+    yield from _plan_address_release(api, settings, container.id, unused, allocated)
 
 
 def plan_hide(settings: Settings, specs: Sequence[AddressSpec]) -> Iterator[PlannedAction]:
@@ -117,18 +114,15 @@ def _plan_address_release(
     owner: str,
     cidrs: Sequence[Cidr],
     allocated: Iterable[Cidr],
-    names: Collection[str] = (),
 ) -> Iterator[PlannedAction]:
     """Plan removing the owner's DNS names for the addresses, then releasing the addresses."""
     if not cidrs or not api.is_ready():
         return
     report = read_report(settings)
     addresses = {format_address(cidr.address): cidr for cidr in cidrs}
-    is_container = owner != EXPOSE_OWNER
     for entry in list_live_names(report["DNS"]) if "DNS" in report else ():
         is_ours = entry["ContainerID"] == owner and entry["Origin"] == report["Router"]["Name"]
-        is_selected = not is_container or entry["Hostname"].rstrip(".") in names
-        if is_ours and is_selected and entry["Address"] in addresses:
+        if is_ours and entry["Address"] in addresses:
             yield removal("name", entry["Hostname"], f"of {entry['Address']}")
     owned = set(allocated)
     for cidr in cidrs:

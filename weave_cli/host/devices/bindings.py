@@ -13,7 +13,7 @@ from contextlib import contextmanager, suppress
 from typing import Final, NamedTuple
 
 from weave_cli.base.constants import BRIDGE
-from weave_cli.base.errors import UsageError
+from weave_cli.base.errors import HostError, UsageError
 from weave_cli.host.devices.container_links import read_container_addresses
 from weave_cli.host.devices.port_mtus import find_port_network
 from weave_cli.host.netlink.endpoint_requests import set_alias
@@ -58,6 +58,14 @@ def record_bindings(port: str, mac: str, addresses: Iterable[int]) -> None:
             alias = longer
     with kernel_errors(f"set the alias of {port}", {errno.ENODEV: None}):
         set_alias(port, alias)
+
+
+def list_bound_addresses(port: str) -> list[int]:
+    """Return the addresses that are recorded for a container's port; empty if they cannot be read."""
+    with suppress(HostError):
+        if link := find_link(port):
+            return parse_alias(link.alias)[1]
+    return []
 
 
 def list_bindings(indices: Iterable[int] | None = None) -> set[Binding]:

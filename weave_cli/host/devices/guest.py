@@ -19,8 +19,11 @@ from weave_cli.base.constants import (
     READY_SYSCTL,
     make_local_mac,
 )
+from weave_cli.base.errors import HostError
 from weave_cli.host.devices.arp import announce
-from weave_cli.host.devices.bindings import list_bindings, parse_alias, record_bindings
+from weave_cli.host.devices.bindings import list_bindings, list_bound_addresses, parse_alias, record_bindings
+from weave_cli.host.devices.container_links import read_peer_addresses
+from weave_cli.host.devices.named_addresses import mark_named
 from weave_cli.host.devices.port_guard import HAIRPIN
 from weave_cli.host.devices.veth import create_endpoint_veth
 from weave_cli.host.netlink.endpoint_requests import PortOption, ensure_device_route, move_link, set_port
@@ -115,7 +118,7 @@ def remove_former_guests(container_id: str, cidrs: Sequence[Cidr]) -> None:
 
 
 def attach_guest(
-    pid: int, cidrs: Sequence[Cidr], *, wants_multicast_route: bool, mac: str | None = None
+    pid: int, cidrs: Sequence[Cidr], *, wants_multicast_route: bool, wants_dns: bool, mac: str | None = None
 ) -> None:
     """Add IPv4 and IPv6 addresses to the container, creating its interface if necessary.
 
@@ -124,7 +127,7 @@ def attach_guest(
     """
     if read_guest(pid) is None:
         _connect(pid, mac)
-    added = call_in_namespace(pid, lambda: _set_up(cidrs))
+    added = call_in_namespace(pid, lambda: _set_up(cidrs, wants_dns=wants_dns))
     _wait_for_carrier(f"{HOST_LINK_PREFIX}{pid}")
 
     def finish() -> None:
@@ -163,9 +166,18 @@ def restore_guest(pid: int, before: tuple[Cidr, ...] | None) -> None:
             call_in_namespace(pid, lambda: remove_link(GUEST_LINK))
         else:
             call_in_namespace(pid, lambda: _remove_all_but(before))
+            _record_bindings(pid)
     if before is None:
         # Remove a pair that never reached the container's namespace.
         remove_link(f"{HOST_LINK_PREFIX}{pid}")
+
+
+def ensure_readable_addresses(pid: int) -> None:
+    """Record the bindings of an interface from before 0.9.0, if the kernel cannot list its addresses."""
+    port = f"{HOST_LINK_PREFIX}{pid}"
+    if not list_bound_addresses(port) and not read_peer_addresses(port):
+        with suppress(ProcessLookupError, HostError):
+            _record_bindings(pid)
 
 
 def _connect(pid: int, mac: str | None) -> None:
@@ -180,10 +192,11 @@ def _connect(pid: int, mac: str | None) -> None:
         set_port(get_link(host_end).index, {HAIRPIN: 1})
 
 
-def _set_up(cidrs: Sequence[Cidr]) -> list[Cidr]:
+def _set_up(cidrs: Sequence[Cidr], *, wants_dns: bool) -> list[Cidr]:
     """Add addresses, bring the interface up, and return the addresses that were new."""
     ensure_interface_sysctls(GUEST_LINK, ipv6=any(isinstance(cidr, Cidr6) for cidr in cidrs))
     link = get_link(GUEST_LINK)
+    mark_named(link, [cidr.address for cidr in cidrs], wants_dns=wants_dns)
     added = [cidr for cidr in cidrs if add_address(link, cidr)]
     set_link(link, f"bring up {GUEST_LINK}", up=True)
     return added

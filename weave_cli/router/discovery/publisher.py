@@ -94,7 +94,12 @@ class Publisher:
         return [prefix for topic in topics for prefix in topic.prefixes]
 
     def list_sidecars(self) -> list[ContainerRecord]:
-        return [record for record, details in self._containers.values() if details and details.network_of]
+        """The containers that only use another's network, and so have no record in weaveDNS."""
+        return [
+            record
+            for record, details in self._containers.values()
+            if details and details.network_of and not record.endpoints
+        ]
 
     def list_unrecorded(self, interfaces: Iterable[str]) -> set[str]:
         """Those of the interfaces that belong to a container without a record."""
@@ -193,7 +198,7 @@ class Publisher:
             if not endpoints or (is_stopping and self._is_closing) or (details and details.is_hook):
                 continue
             if details is not None:
-                listed = record._replace(endpoints=endpoints)
+                listed = record._replace(endpoints=endpoints, domain_names=None)
                 chosen = ListedContainer(listed, select_chosen(details, topic.prefixes, allowed))
                 container = ListedContainer(listed, select_shared(details, topic.prefixes, allowed))
                 if _measure(chosen) <= MAX_SHARED_BYTES and (size := _measure(container)) <= space:

@@ -127,16 +127,21 @@ class NameRoutes:
         return text_response(json.dumps([*map(format_record, records)]) + "\n")
 
     async def put_container(self, request: web.Request) -> web.Response:
-        """Add or replace a record. The caller must send it again after the router has restarted."""
+        """Add or replace a record. The caller must send it again after the router has restarted.
+
+        The status 200 confirms its `DomainNames`. The flag `renew` restores those that were removed by hand.
+        """
         form = await read_form(request)
         record = parse_record(_read_json(form, "record"))
         details = parse_details(_read_json(form, "details")) if "details" in form else None
         if record.id != request.match_info["container"]:
             raise UsageError("the record's ContainerID differs from the one in the path")
-        if not (details and details.network_of):  # a sidecar has no names
-            self._names.put_container(record)
+        if details and details.network_of and not record.endpoints:  # a sidecar has no names
+            self._names.remove_container(record.id)
+        else:
+            self._names.put_container(record, renews=read_flag(form, "renew"))
         self._discovery.put_container(record, details)
-        return web.Response(status=204)
+        return web.Response(status=204 if record.domain_names is None else 200)
 
     async def remove_container(self, request: web.Request) -> web.Response:
         self._names.remove_container(request.match_info["container"])

@@ -10,6 +10,7 @@ from weave_cli.engine import lookup
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.restarts import reconnection
 from weave_cli.net.addresses import format_address
+from weave_cli.plugin import docker_networks
 from weave_cli.router_api import container_calls, endpoints
 
 
@@ -24,7 +25,7 @@ def read_owned(host, container_id):
 
 def run_with_names(host, name):
     """Start a container with names that Docker's list does not show."""
-    networks = {"EndpointsConfig": {"weave": {"Aliases": ["alias"]}}}
+    networks = {"EndpointsConfig": {"weave": {"Aliases": ["www.weave.local", "alias"]}}}
     host.docker.run(name, Hostname="inner", Domainname="weave.local", NetworkingConfig=networks)
 
 
@@ -49,15 +50,35 @@ def test_containers_that_are_locked_from_their_start_delay_no_other(host, networ
     assert all(host.resolve(name) for name in names) == (network == "weave")
 
 
+def hide_saved_state(host, name):
+    """The proxy's container and the managed plugin do not see Docker's files."""
+    (host.engine.containers_directory / host.engine.get_container(name).id / "config.v2.json").unlink()
+
+
+def test_names_return_after_a_crash_of_both_daemons(host):
+    host.launch()
+    run_with_names(host, "busy")
+    host.wait(1)
+    before = read_records(host)
+    with host.engine.locked("busy"):
+        host.plugin.abort()
+        host.replace_router()
+        host.start_plugin()
+        host.wait(3)
+        assert host.resolve("inner") == host.resolve("www") == host.resolve("busy") == ["10.32.0.1"]
+        assert read_records(host) == before
+
+
 @pytest.mark.parametrize("restarts_plugin", [False, True])
 def test_names_and_records_survive_restarts_of_the_router(host, restarts_plugin):
     host.launch()
     run_with_names(host, "busy")
+    hide_saved_state(host, "busy")
     host.docker.run("other")
     host.wait(1)
 
     def read_state():
-        return read_records(host), [host.resolve(name) for name in ("busy", "inner", "other")]
+        return read_records(host), [host.resolve(name) for name in ("busy", "inner", "www", "other")]
 
     before = read_state()
     assert all(before[1])
@@ -142,6 +163,7 @@ def test_an_attached_address_returns_to_its_container_after_the_router_lost_its_
     host.start_proxy()
     container_id = host.proxied.run("busy", "none")
     host.wait(70)
+    hide_saved_state(host, "busy")
     with host.engine.locked("busy"):
         if restarts_proxy:
             host.proxy.stop()
@@ -202,7 +224,7 @@ def test_repeated_reconnects_do_not_multiply_as_locks_end(host, monkeypatch):
     with host.engine.locked(*names):
         host.docker.prune_networks()
         host.wait(100)
-        monkeypatch.setattr("weave_cli.plugin.docker_networks.list_disconnected", list_disconnected)
+        monkeypatch.setattr(docker_networks, "list_disconnected", list_disconnected)
         for name in names:
             host.engine.unlock(name)
             host.wait(1)
@@ -235,6 +257,7 @@ def test_the_proxy_leaves_the_plugins_record_of_a_busy_container(host):
     host.wait(70)  # the proxy has inspected it without the network
     connection = {"Container": "busy", "EndpointConfig": {"Aliases": ["alias"]}}
     host.docker.call("POST", "/networks/weave/connect", connection)
+    hide_saved_state(host, "busy")
     host.wait(2)
     before = read_records(host)
     assert "alias" in before["busy"].endpoints[0].names

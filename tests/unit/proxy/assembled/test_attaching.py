@@ -77,6 +77,16 @@ def test_a_router_that_has_lost_its_data_gets_addresses_and_names_again(host, do
     assert host.list_allocated() == host.resolve("web") == ["10.32.0.1"]
 
 
+def test_a_container_without_dns_gets_no_name_from_either_daemon(host):
+    host.launch()
+    host.start_proxy("--without-dns")
+    host.proxied.run("web", "none")
+    host.wait(1)
+    host.replace_router()
+    assert [record["Name"] for record in host.report()["DNS"]["Containers"]] == ["web"]
+    assert host.resolve("web") == []
+
+
 @pytest.mark.acts("kill or stop a container")
 @pytest.mark.refrains("kill or stop a container")
 def test_without_a_router_only_a_container_that_needs_an_address_is_killed(host, caplog):

@@ -101,7 +101,7 @@ class RecordReplicator(Gossiper):
     def put(self, record: ContainerRecord, now: float) -> None:
         """Add or replace a record. Raises UsageError if that would exceed a size limit."""
         stored = StoredRecord(self._us, record, measure(record))
-        old = self.table.records_of(self._us).get(record.id)
+        old = self.find_own(record.id)
         if stored.size > MAX_RECORD_BYTES:
             raise UsageError(f"the container record is larger than {MAX_RECORD_BYTES >> 10} KiB")
         if self.table.size_of(self._us) + _growth(old, stored) > MAX_HOST_BYTES:
@@ -149,6 +149,9 @@ class RecordReplicator(Gossiper):
 
     def _list_shared_services(self) -> frozenset[ComposeService]:
         return shared_services(self.table.services.by_host.get(self._us, ()))
+
+    def find_own(self, container: str) -> StoredRecord | None:
+        return self.table.records_of(self._us).get(container)
 
     def list_own(self, *, with_former: bool = False) -> list[ContainerRecord]:
         own = self.table.records_of(self._us).values()
