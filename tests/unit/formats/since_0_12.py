@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from tests.unit.formats.format import NOW, ONE, RECORD, TWO, json_message, router_texts
+from tests.unit.formats.format import NOW, ONE, RECORD, TWO, binary_message, json_message, router_texts
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.router.discovery.consent import Consent
 from weave_cli.router.dns.records import messages as records
 from weave_cli.router.dns.records.replication import FormerRecords
 from weave_cli.router.dns.records.snapshot import save_record_snapshot, take_record_snapshot
+from weave_cli.router.dns.registry.entries import NameEntry
+from weave_cli.router.dns.registry.gossip import NameGossip, decode_digest, encode_digest
+from weave_cli.router.mesh import digests
 from weave_cli.router.peers.other_addresses import OTHER_ADDRESSES_KEY, OtherAddresses
 from weave_cli.router.placements.channel import Entry, Greeting, Update, decode_update
 from weave_cli.router.placements.subsystem import load_placements, save_placements
@@ -46,6 +49,7 @@ _NAMES = DomainNames(
     ("shop-db-1", "sql.weave.local."),
     parse_cidr("10.32.8.0/24"),
 )
+_NAMES = NameGossip([NameEntry(container_id="4f2a", origin=ONE, address=1, hostname="web.weave.local.")])
 
 
 def _load_prefixes(store: Store) -> tuple[str, ...]:
@@ -79,6 +83,15 @@ SINCE_0_12 = {
         records.Update(records.Stamp(uid=11, version=4), 2, {}, stopped=frozenset({"4f2a0c1d9b3e"})),
         lambda update: update.encode(NOW),
         records.decode_message,
+    ),
+    "digest": binary_message(
+        digests.DigestMessage("nameserver", b"digest"), digests.encode_message, digests.decode_message
+    ),
+    "request after a digest": binary_message(
+        digests.DigestMessage("nameserver"), digests.encode_message, digests.decode_message
+    ),
+    "digest of names": binary_message(
+        (int(NOW), list(_NAMES.list_hashes(NOW))), lambda value: encode_digest(*value), decode_digest
     ),
     "placements": json_message(
         Update(entries=_ENTRIES, greeting=Greeting(sender=TWO, is_informed=True), digest={ONE: int(NOW)}),
