@@ -225,6 +225,7 @@ class DockerHost:
             "host.system.host_names.publish_copies": partial(publish_copies, root, root / "state/host"),
             "plugin.listener._OWN_DIRECTORIES": str(root / "run/weave-plugin-alone"),
             "plugin.options.PLUGIN_SOCKET_DIRECTORY": str(self.engine.plugin_directory),
+            "plugin.program.HOST_FILES": root,
             "plugin.wiring.HOST_FILES": root,
             "plugin.failed_starts.failure_times.HOST_FILES": root,
             "engine.restarts.saved_state.HOST_FILES": root,

@@ -19,6 +19,7 @@ _BARE_TASKS = {
     "daemon/tasks.py:start": "the mechanism for short tasks",
     "daemon/tasks.py:run_until": _AWAITED,
     "registrar/work_queue.py:put_read": "it makes one request, whose result the queued work reads",
+    "registrar/router_monitor.py:run": "it makes one request at a time, and cancels it before it returns",
     "engine/async_client.py:inspect": _SHARED,
     "plugin/gateway_keeper.py:_wait_for_bridge": _SHARED,
     "plugin/ipam/last_address.py:_is_docker_starting": _SHARED,

@@ -23,7 +23,7 @@ _OTHER_CLOCKS = {
         "engine/event_log.py": "sent",
         "engine/gateway_network.py": "compared with Docker's times",
         "engine/restarts/reconnection.py": "compared with Docker's times",
-        "host/system/liveness.py": "compared with the time of a file",
+        "router_api/health_file.py": "compared with the time of a file",
         "host/system/systemd.py": "converts systemd's times",
         "lifecycle/checks/dockerd_config.py": "compared with the time of a file",
         "lifecycle/membership/join_client.py": "sent",

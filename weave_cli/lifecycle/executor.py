@@ -10,9 +10,9 @@ from weave_cli.base.errors import HostError, WeaveError
 from weave_cli.base.interrupts import uninterruptible
 from weave_cli.deploy.config.host_config import HostConfig, read_config
 from weave_cli.engine.connection.docker_retry import DockerRetry
-from weave_cli.host.system.liveness import DAEMONS, remove_liveness_files
 from weave_cli.lifecycle.session import Session
 from weave_cli.lifecycle.steps import Step
+from weave_cli.router_api.health_file import DAEMONS, remove_health_files
 
 
 def execute(session: Session, steps: Iterable[Step], retry: DockerRetry | None = None) -> WeaveError | None:
@@ -45,7 +45,7 @@ def _forgetting_unwanted_daemons() -> Iterator[None]:
             config = read_config() or HostConfig()
             for daemon in DAEMONS:
                 if not config.should_run(daemon):
-                    remove_liveness_files(daemon)
+                    remove_health_files(daemon)
 
 
 def run_step(session: Session, step: Step) -> None:

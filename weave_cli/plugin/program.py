@@ -16,9 +16,10 @@ from weave_cli.base.settings import read_settings
 from weave_cli.daemon.plugin_options import PluginOptions
 from weave_cli.daemon.program import run_daemon
 from weave_cli.daemon.unix_sockets import take_systemd_sockets
-from weave_cli.host.system.liveness import announce_liveness, liveness_file
 from weave_cli.plugin.listener import DriverSocket, listen
 from weave_cli.plugin.options import read_options
+from weave_cli.router_api.health_file import health_file
+from weave_cli.router_api.health_writer import HealthWriter
 
 log = logging.getLogger(__name__)
 
@@ -36,13 +37,15 @@ def main(arguments: Sequence[str], early: Mapping[str, DriverSocket]) -> int:
 async def _serve(sockets: dict[str, DriverSocket], options: PluginOptions, stop: asyncio.Event) -> None:
     log.info("weave plugin %s, process %d", __version__, os.getpid())
     with ExitStack() as stack:
-        if not options.managed:
+        health = None
+        if not options.managed:  # a swarm's managed plugin cannot write to the host's /run
             root = HOST_FILES if HOST_FILES.is_dir() else Path("/")
-            stack.callback(announce_liveness(liveness_file("plugin", options.http_address, root)).cancel)
+            health = HealthWriter(health_file("plugin", options.http_address, root))
+            stack.callback(health.start().cancel)
         for path in (options.global_socket, options.mesh_socket):
             if path and path not in sockets:
                 sockets[path] = listen(path)
                 stack.callback(sockets[path].unlink, path)
         from weave_cli.plugin.wiring import Plugin
 
-        await Plugin(options, read_settings(), sockets).serve(stop)
+        await Plugin(options, read_settings(), sockets, health).serve(stop)

@@ -70,6 +70,7 @@ class Router:
         self._context = context = self._make_context(options, store, journal)
         options = context.options
         self.is_ready = False
+        self._rejoins = 0
 
         self._datapath = datapath = DataPathSubsystem(context, self)
         self.ipv6_subnets = datapath.ipv6_subnets
@@ -84,7 +85,7 @@ class Router:
         self._peers = peers = PeersSubsystem(context, passwords, datapath, self)
         ipam = None
         if options.address_range is not None:
-            ipam = IpamSubsystem(context, journal, peers, self.exposures, self.names)
+            ipam = IpamSubsystem(context, journal, peers, self.exposures, self.names, self._on_rejoined)
         self._ipam: IpamSubsystem | NoIpam = ipam or NoIpam()
         self._allocator = ipam.allocator if ipam else None
         networks = NetworksSubsystem(context, datapath, self._dns, peers.inquiries, self._ipam.address_space)
@@ -244,7 +245,11 @@ class Router:
     @property
     def instance(self) -> str:
         """Changes at each start and rejoin, so that clients register their names again."""
-        return str(self._context.uid + self._ipam.count_rejoins())
+        return str(self._context.uid + self._rejoins)
+
+    def _on_rejoined(self) -> None:
+        self._rejoins += 1
+        self._api.clients.end_registrations()
 
     def report(self) -> Report:
         report = make_report(self._context, self._peers, self._datapath, is_ready=self.is_ready)

@@ -31,6 +31,8 @@ IF_READY_HEADER: Final = "X-Weave-If-Ready"
 COMMAND_AGENT: Final = "weave"
 #: The User-Agent of the plugin and the proxy.
 DAEMON_AGENT: Final = "weave-daemon"
+#: The name under which a daemon waits for the router to stop, without appearing in its report.
+UNLISTED_DAEMON: Final = "unlisted"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -119,7 +121,7 @@ def rejoin() -> Call[RejoinResult]:
 
 
 def get_contact() -> Call[RouterInstance]:
-    """The router's instance ID and DNS domain; cheap enough to poll every two seconds."""
+    """The router's instance ID and DNS domain."""
     return Call(method="GET", path="/domain", read=responses.read_contact)
 
 
@@ -236,16 +238,14 @@ def take_over(peer: str) -> Call[tuple[str, int | None]]:
     return Call(method="DELETE", path=make_path("peer", peer), read=responses.read_takeover)
 
 
-def register_daemon(daemon: str, details: Form) -> Call[None]:
-    """List `plugin` or `proxy` in the router's report while the call is open. Returns when it stops."""
+def register_daemon(daemon: str, details: Iterable[tuple[str, str]], instance: str) -> Call[bool]:
+    """List `plugin` or `proxy` in the router's report while the call is open.
+
+    Returns False when the router stops, and True as soon as its instance ID differs from this one.
+    """
+    form = (*details, ("instance", instance))
     path = make_path("daemon", daemon)
-    return Call(method="PUT", path=path, form=details, is_blocking=True, read=responses.check)
-
-
-def put_failing_tasks(daemon: str, errors: Iterable[tuple[str, str]]) -> Call[None]:
-    """Replace the list of a registered daemon's tasks that keep failing. Each is a name and an error."""
-    path = make_path("daemon", daemon, "failing-tasks")
-    return Call(method="PUT", path=path, form=tuple(errors), read=responses.check)
+    return Call(method="PUT", path=path, form=form, is_blocking=True, read=responses.read_is_reset)
 
 
 def expose(cidr: Cidr, *, masquerades: bool, allow_from: Iterable[Cidr] = ()) -> Call[None]:

@@ -113,6 +113,11 @@ def check(response: Response, *, refused: Code | None = None) -> None:
     raise RequestRefusedError(message, fields.reason, owner=fields.owner, hint=hint, code=refused)
 
 
+def read_is_reset(response: Response) -> bool:
+    check(response)
+    return response.status == 205  # Reset Content
+
+
 def read_text(response: Response) -> str:
     check(response)
     return response.text

@@ -15,6 +15,7 @@ from weave_cli.router.peers.other_addresses import OTHER_ADDRESSES_KEY, OtherAdd
 from weave_cli.router.placements.channel import Entry, Greeting, Update, decode_update
 from weave_cli.router.placements.subsystem import load_placements, save_placements
 from weave_cli.router_api.container_records import DomainNames
+from weave_cli.router_api.health_file import Health, decode_health, encode_health
 from weave_cli.router_api.placements import CutOff, HostPlacements, PlacedService, Placement, Source, Takeover
 from weave_cli.store.database import Store
 
@@ -62,6 +63,14 @@ SINCE_0_12 = {
     # shared-prefixes.json has the same document.
     "stored label prefixes": router_texts(
         ("traefik.", "homepage."), lambda store, value: Consent(store, None).replace(value), _load_prefixes
+    ),
+    "health file": json_message(
+        Health(
+            {"events": "OSError: no"},
+            {"EgressFaults": ["nat"], "WaitingContainers": ["db"], "AwaitsDocker": True},
+        ),
+        encode_health,
+        decode_health,
     ),
     "stored other addresses": router_texts(
         OtherAddresses({TWO: {"ipv4": ("192.0.2.2", "2001:db8::2"), "ipv6": ("2001:db8::2",)}}),

@@ -200,7 +200,7 @@ class ApiServer:
         self._application = make_application(
             router,
             policy,
-            clients or ApiClients(),
+            clients or ApiClients(router),
             is_read_only=is_read_only,
             has_only_metrics=has_only_metrics,
         )

@@ -19,7 +19,7 @@ class ApiSubsystem:
         changes = options.http_changes or (TcpChanges.NOBODY if options.control_sockets else TcpChanges.ROOT)
         is_on_host = any(path.startswith(RUN_DIRECTORY) for path in options.control_sockets)
         root_socket = control_socket(options.http_address) if is_on_host else None
-        self.clients = clients = ApiClients(options.http_address)
+        self.clients = clients = ApiClients(router, options.http_address)
         tcp_server = partial(ApiServer, router, may_wait_for=partial(may_come_later, options=options))
         self.servers = [ApiServer(router, path, clients=clients) for path in options.control_sockets]
         self.servers.append(

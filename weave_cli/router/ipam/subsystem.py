@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final
@@ -49,9 +49,6 @@ class NoIpam(Subsystem):
     def create_service(self, networks: NetworksSubsystem) -> AllocatorService | None:
         return None
 
-    def count_rejoins(self) -> int:
-        return 0
-
     def select_informed(self, neighbours: Collection[PeerName]) -> Collection[PeerName]:
         return neighbours
 
@@ -83,6 +80,7 @@ class IpamSubsystem(Subsystem):
         peers: PeersSubsystem,
         exposures: ExposureManager,
         names: NameRecordService | None,
+        on_rejoined: Callable[[], None],
     ) -> None:
         options = context.options
         assert options.address_range is not None and options.default_subnet is not None
@@ -90,7 +88,7 @@ class IpamSubsystem(Subsystem):
         self._journal = journal
         self._is_restoring = False
         self._contacts = peers.contacts
-        self._effects = LeaseEffects(context, peers, exposures, names)
+        self._effects = LeaseEffects(context, peers, exposures, names, on_rejoined)
         setup = options.first_ring
         if joins_existing_mesh(context.store):
             setup = replace(setup, seeds=(), is_observer=True)
@@ -179,9 +177,6 @@ class IpamSubsystem(Subsystem):
     def select_informed(self, neighbours: Collection[PeerName]) -> Collection[PeerName]:
         """The peers that can do without our ring for a while."""
         return self.allocator.peers.other_owners()
-
-    def count_rejoins(self) -> int:
-        return self._effects.rejoins
 
     def rejoin(self) -> bool:
         """Accept a takeover or another ring; False if there is nothing to accept."""

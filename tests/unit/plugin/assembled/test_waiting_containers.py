@@ -1,7 +1,6 @@
 """While a container that weave has kept from starting is wanted, the plugin keeps trying, and reports it."""
 
 import asyncio
-import json
 import socket
 
 import pytest
@@ -12,15 +11,13 @@ from tests.unit.plugin.assembled.test_recovery import fail_to_start, list_runnin
 from weave_cli.base.secret_files import RESTORED_FILE
 from weave_cli.diagnosis.daemons import describe_waiting
 from weave_cli.engine.restarts.failed_starts import STARTS_LATER, WAS_RESTARTED
-from weave_cli.host.system.liveness import problems_file
 from weave_cli.plugin import wiring
 
 __all__ = ["peer"]
 
 
 def read_verdict(host):
-    path = problems_file(host.http_address, host.root)
-    return describe_waiting(json.loads(path.read_text()) if path.exists() else {})
+    return describe_waiting(host.report().get("PluginProblems", {}))
 
 
 def fail_without_plugin(host, **policies):

@@ -17,6 +17,8 @@ from weave_cli.daemon.proxy_options import RewritingOptions
 from weave_cli.engine.events import ContainerEvent
 from weave_cli.proxy.http.exchange import Exchange, Request, RequestRejectedError, Response, parse_target
 from weave_cli.proxy.rewriting.rewriter import ContainerRewriter
+from weave_cli.registrar.router_monitor import RouterMonitor
+from weave_cli.router_api.aio import AsyncRouterClient
 
 Json = dict[str, Any]
 
@@ -51,7 +53,8 @@ async def _with_rewriter(
     docker: FakeDockerApi, options: RewritingOptions | None = None
 ) -> AsyncIterator[ContainerRewriter]:
     settings = docker.settings(WEAVE_HTTP_ADDR=_NO_ROUTER, DOCKER_BRIDGE="lo")
-    rewriter = ContainerRewriter(options or RewritingOptions(), settings, _NO_ROUTER)
+    router = AsyncRouterClient(_NO_ROUTER)
+    rewriter = ContainerRewriter(options or RewritingOptions(), settings, router, RouterMonitor(router))
     try:
         yield rewriter
     finally:

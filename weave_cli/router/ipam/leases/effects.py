@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Set
+from collections.abc import Callable, Set
 
 from weave_cli.base.constants import BRIDGE
 from weave_cli.base.host_port import host_of
@@ -31,6 +31,7 @@ class LeaseEffects:
         peers: PeersSubsystem,
         exposures: ExposureManager,
         names: NameRecordService | None,
+        on_rejoined: Callable[[], None],
     ) -> None:
         self._node = context.node
         self._peers = peers
@@ -38,11 +39,7 @@ class LeaseEffects:
         self._names = names
         self._tasks = Tasks("cannot follow a change of an ephemeral host")
         self._dialled: set[str] = set()
-        self.rejoins = 0
-        """How often this host has rejoined.
-
-        It is part of the router's instance ID, so that plugin and proxy register everything again.
-        """
+        self._on_rejoined = on_rejoined
 
     def on_removing(self, host: PeerName) -> None:
         for peer in self._peers.contacts.unreachable():
@@ -59,7 +56,7 @@ class LeaseEffects:
             self._tasks.start(self._dial(sorted(addresses)))
 
     def on_rejoined(self) -> None:
-        self.rejoins += 1
+        self._on_rejoined()
 
     def on_address_lost(self, owner: str, cidr: Cidr) -> None:
         self._tasks.start(self._disconnect(owner, cidr))

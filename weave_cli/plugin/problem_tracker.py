@@ -1,20 +1,14 @@
-"""Tells the router about the problems that only the plugin can see, because they need Docker.
-
-They are in a file that the router reads for each report. So a router that has just started knows them at
-once, and an idle one does no work.
-"""
+"""Tracks the problems that only the plugin can see, because they need Docker."""
 
 from __future__ import annotations
 
 import asyncio
-import json
 import logging
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final
 
-from weave_cli.base.atomic_files import replace_file
 from weave_cli.base.clock import read_steady
 from weave_cli.base.constants import DOCKER_GATEWAY_BRIDGE
 from weave_cli.base.errors import DockerError, HostError
@@ -36,22 +30,21 @@ _SETTLE_S: Final = 3.0
 _PORTS: Final = Path("/sys/class/net", DOCKER_GATEWAY_BRIDGE, "brif")
 
 
-class ProblemFile:
-    def __init__(self, docker: AsyncDockerClient, path: Path | None) -> None:
-        """path: None in a swarm's managed plugin, which cannot write to the host's /run."""
+class ProblemTracker:
+    def __init__(self, docker: AsyncDockerClient, report: Callable[[PluginProblems], None]) -> None:
+        """report: receives all current problems whenever they may have changed."""
         self._docker = docker
-        self._path = path
+        self._report = report
         self._faults: list[str] = []
         self._waiting: list[str] = []
         self._awaits_docker = True
-        self._written: PluginProblems | None = None
-        self._write()
+        self._publish()
 
     def set_waiting(self, names: Collection[str]) -> None:
         """Record the containers that the plugin has yet to start."""
         self._waiting = sorted(names)
         self._awaits_docker = False
-        self._write()
+        self._publish()
 
     async def run(self) -> None:
         """Check that containers can reach the outside, whenever that may have changed. Runs forever."""
@@ -61,7 +54,6 @@ class ProblemFile:
                 events = stack.enter_context(open_firewall_events())
             checked: object = None
             while True:
-                self._write()  # the directory is missing until the router's first start
                 has_new_rules = events is None or receive_pending(events) or has_legacy_tables()
                 state = (*_read_kernel_state(), read_steady() // _FULL_INTERVAL_S)
                 if has_new_rules or state != checked or self._faults:
@@ -79,7 +71,7 @@ class ProblemFile:
             log.debug("cannot check whether containers reach the outside: %s", error)
             return False
         self._faults = sorted(faults)
-        self._write()
+        self._publish()
         return True
 
     async def _read_faults(self) -> set[str]:
@@ -87,7 +79,7 @@ class ProblemFile:
             return set()
         return await self._docker.call(lambda client: set[str](list_egress_faults(client)))
 
-    def _write(self) -> None:
+    def _publish(self) -> None:
         problems = PluginProblems()
         if self._faults:
             problems["EgressFaults"] = self._faults
@@ -95,14 +87,7 @@ class ProblemFile:
             problems["WaitingContainers"] = self._waiting
         if self._awaits_docker:
             problems["AwaitsDocker"] = True
-        if self._path is None or problems == self._written:
-            return
-        with suppress(OSError):
-            if problems:
-                replace_file(self._path, json.dumps(problems).encode(), mode=0o600)
-            else:
-                self._path.unlink(missing_ok=True)
-            self._written = problems
+        self._report(problems)
 
 
 def _read_kernel_state() -> tuple[object, ...]:
