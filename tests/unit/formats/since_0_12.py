@@ -50,7 +50,7 @@ _NAMES = DomainNames(
     ("shop-db-1", "sql.weave.local."),
     parse_cidr("10.32.8.0/24"),
 )
-_NAMES = NameGossip([NameEntry(container_id="4f2a", origin=ONE, address=1, hostname="web.weave.local.")])
+_GOSSIP = NameGossip([NameEntry(container_id="4f2a", origin=ONE, address=1, hostname="web.weave.local.")])
 
 
 def _load_prefixes(store: Store) -> tuple[str, ...]:
@@ -100,7 +100,7 @@ SINCE_0_12 = {
         digests.DigestMessage("nameserver"), digests.encode_message, digests.decode_message
     ),
     "digest of names": binary_message(
-        (int(NOW), list(_NAMES.list_hashes(NOW))), lambda value: encode_digest(*value), decode_digest
+        (int(NOW), list(_GOSSIP.list_hashes(NOW))), lambda value: encode_digest(*value), decode_digest
     ),
     "placements": json_message(
         Update(entries=_ENTRIES, greeting=Greeting(sender=TWO, is_informed=True), digest={ONE: int(NOW)}),
