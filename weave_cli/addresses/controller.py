@@ -113,9 +113,12 @@ class AddressController:
 
     # Other inputs
 
-    def on_event(self, action: str, container: str, now: float) -> None:
-        """Schedule an observation of the container that one of Docker's events is about."""
-        if action in ("connect", "rename"):  # connecting a stopped container causes no event
+    def on_event(self, action: str, container: str, now: float, *, follows_connect: bool = False) -> None:
+        """Schedule an observation of the container that one of Docker's events is about.
+
+        follows_connect: a `connect` event was left out, so that one observation covers both.
+        """
+        if follows_connect or action in ("connect", "rename"):  # connecting a stopped container causes no event
             self._foreign.discard(container)
         if self._serves_docker and action in _ASSIGNMENT_EVENTS and container not in self._foreign:
             self._containers.add(container, now)

@@ -56,8 +56,6 @@ class Containers(NamedTuple):
     by_id: Mapping[str, Container]
     networks: Collection[str]
     """See `AddressTable.networks`."""
-    other_networks: Collection[str] = ()
-    """The IDs of Docker's remaining networks."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -18,7 +18,7 @@ from weave_cli.engine.attachments import (
     read_resources_in_use,
 )
 from weave_cli.engine.connection.client import Docker, read_engine_facts
-from weave_cli.engine.container_values import CONTAINER_ID, read_row_name
+from weave_cli.engine.container_values import CONTAINER_ID, read_networks, read_row_name
 from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.engine.lookup import inspect_rows, list_container_rows
 from weave_cli.engine.network_references import list_joined
@@ -32,21 +32,49 @@ def is_connected(endpoint_id: str) -> bool:
     return is_link_present(host_link(endpoint_id)) and not is_link_present(guest_link(endpoint_id))
 
 
-def read_containers(client: Docker, drivers: Collection[str], ids: Collection[str] = ()) -> Containers:
-    """Read the addresses that these IPAM drivers have assigned to the given containers, or to all.
+class ContainerReader:
+    """Reads the addresses that these IPAM drivers have assigned, one read at a time.
 
-    Unlike `inspect`, this does not block while a container starts.
+    A network's settings never change. So the networks are listed again only for a read of all containers,
+    after `on_networks_changed`, and for an unknown one, because a cluster store adds them without an event.
     """
-    networks = _RouterNetworks(list_driver_networks(client), drivers)
-    by_id = {
-        row["Id"]: Container(
-            read_row_name(row),
-            _is_running(row),
-            [_read_assignment(row, entry, network) for network, entry in networks.list_entries(row)],
-        )
-        for row in _list_rows(client, ids)
-    }
-    return Containers(by_id, set(networks.by_id), networks.list_others())
+
+    def __init__(self, drivers: Collection[str]) -> None:
+        self._drivers = drivers
+        self._networks = _RouterNetworks((), drivers)
+        self._changes = 0
+        self._changes_listed: int | None = None
+
+    def on_networks_changed(self) -> None:
+        """Note that a network may have been created or removed. It is safe to call during a read."""
+        self._changes += 1
+
+    def is_other_network(self, network_id: str) -> bool:
+        """Whether a network is known to get its addresses elsewhere."""
+        return self._networks.is_other(network_id)
+
+    def read(self, client: Docker, ids: Collection[str] = ()) -> Containers:
+        """Read the given containers, or all. Unlike `inspect`, this does not block while one starts."""
+        rows = _list_rows(client, ids)
+        changes = self._changes
+        if not ids or changes != self._changes_listed or not all(map(self._networks.covers, rows)):
+            self._networks = _RouterNetworks(list_driver_networks(client), self._drivers)
+            self._changes_listed = changes
+        networks = self._networks
+        by_id = {
+            row["Id"]: Container(
+                read_row_name(row),
+                _is_running(row),
+                [_read_assignment(row, entry, network) for network, entry in networks.list_entries(row)],
+            )
+            for row in rows
+        }
+        return Containers(by_id, set(networks.by_id))
+
+
+def read_containers(client: Docker, drivers: Collection[str], ids: Collection[str] = ()) -> Containers:
+    """Make a single read; see ContainerReader."""
+    return ContainerReader(drivers).read(client, ids)
 
 
 def read_usage(
@@ -161,8 +189,13 @@ class _RouterNetworks:
             if network.address_driver in drivers and network.subnet and network.scope != "swarm"
         }
 
-    def list_others(self) -> set[str]:
-        return self._names.keys() - self.by_id.keys()
+    def is_other(self, network_id: str) -> bool:
+        return network_id in self._names and network_id not in self.by_id
+
+    def covers(self, row: ContainerRow) -> bool:
+        """Whether all networks of a container were listed."""
+        known = [key for key, _ in list_joined(row, self._names) if key in self._names]
+        return len(known) == len(read_networks(row))
 
     def list_entries(self, row: ContainerRow) -> Iterator[tuple[DockerNetwork, EndpointSettings]]:
         for network_id, entry in list_joined(row, self._names):

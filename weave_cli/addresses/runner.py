@@ -28,7 +28,7 @@ from weave_cli.addresses.messages import (
     Reply,
     Usage,
 )
-from weave_cli.addresses.observation import is_container_running, read_containers, read_usage
+from weave_cli.addresses.observation import ContainerReader, is_container_running, read_containers, read_usage
 from weave_cli.addresses.table import AddressTable, Key, Store
 from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import DockerError, HostError, RouterError, StoreError, WeaveError, describe_error
@@ -90,8 +90,9 @@ class AddressRunner:
         self._tasks: dict[asyncio.Task[None], Call | None] = {}
         self._timer = Timer("addresses of containers", self._wake)
         self._is_closed = False
-        self._other_networks: Collection[str] = ()
-        """The IDs of the networks that are known to get their addresses elsewhere, which cannot change."""
+        self._reader = ContainerReader(ipam.drivers if ipam else ())
+        self._not_started: dict[str, bool] = {}
+        """The containers that events show as not running, and whether a start has connected them since."""
         self._store_error: StoreError | None = None
 
     async def request(self, request: GrantRequest) -> Cidr:
@@ -141,14 +142,23 @@ class AddressRunner:
         self._pump()
 
     def on_event(self, event: Event) -> None:
-        if isinstance(event, NetworkEvent) and event.network_id in self._other_networks:
+        container = event.container_id
+        if not container:
+            self._reader.on_networks_changed()
+        elif isinstance(event, NetworkEvent) and self._reader.is_other_network(event.network_id):
             return
-        if event.action == "connect" and self._ipam:
-            self._start(self._report_when_connected(event))
+        elif event.action != "connect" or not self._ipam:
+            follows_connect = self._not_started.pop(container, False)
+            if event.action in ("create", "die"):
+                self._not_started[container] = False
+            self._report(event, follows_connect=follows_connect)
+        elif container in self._not_started:  # Docker's list shows the address only after the start
+            self._not_started[container] = True
         else:
-            self._report(event)
+            self._start(self._report_when_connected(event))
 
     def resync(self) -> None:
+        self._not_started.clear()
         self._core.resync(read_steady())
         self._pump()
 
@@ -171,10 +181,9 @@ class AddressRunner:
             await self._docker.call(inspect_container, event.container_id)
         self._report(event)
 
-    def _report(self, event: Event) -> None:
-        if event.container_id:
-            self._core.on_event(event.action, event.container_id, read_steady())
-            self._pump()
+    def _report(self, event: Event, *, follows_connect: bool = False) -> None:
+        self._core.on_event(event.action, event.container_id, read_steady(), follows_connect=follows_connect)
+        self._pump()
 
     def _wake(self) -> None:
         self._core.on_wake(read_steady())
@@ -250,9 +259,9 @@ class AddressRunner:
             case CheckExhausted():
                 return (await self._router.get_allocator_status()).state is AllocatorState.EXHAUSTED
             case ReadContainers():
-                seen = await self._docker.call(read_containers, drivers, () if call.is_full else call.changed)
-                self._other_networks = seen.other_networks
-                return seen
+                if self._docker.away_s() > 0:  # no events arrive
+                    self._reader.on_networks_changed()
+                return await self._docker.call(self._reader.read, () if call.is_full else call.changed)
             case ReadUsage():
                 return await self._read_usage(call, drivers)
             case Claim():

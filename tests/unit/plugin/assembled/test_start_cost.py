@@ -8,15 +8,17 @@ import pytest
 
 from weave_cli.addresses.controller import Timing
 from weave_cli.base.constants import PROJECT_LABEL
+from weave_cli.plugin import service_publisher, wiring
+from weave_cli.proxy.rewriting import rewriter
 from weave_cli.router_api.discovery import ONEOFF_LABEL, SERVICE_LABEL
 
 
 @pytest.fixture
 def launched(host, monkeypatch):
     """The periodic checks never run."""
-    monkeypatch.setattr("weave_cli.plugin.wiring.RECONCILE_INTERVAL_S", 3600)
-    monkeypatch.setattr("weave_cli.plugin.service_publisher._MAX_AGE_S", 3600)
-    monkeypatch.setattr("weave_cli.proxy.rewriting.rewriter.Timing", partial(Timing, interval_s=3600))
+    monkeypatch.setattr(wiring, "RECONCILE_INTERVAL_S", 3600)
+    monkeypatch.setattr(service_publisher, "_MAX_AGE_S", 3600)
+    monkeypatch.setattr(rewriter, "Timing", partial(Timing, interval_s=3600))
     host.launch()
     host.start_proxy()
     host.create_network("shop", subnet="10.48.0.0/24")
@@ -49,8 +51,8 @@ def test_the_requests_are_the_same_beside_3_and_30_containers(launched):
     few, many = lists
     assert few == many
     # The plugin reads the new container once. Each daemon may inspect it, because it could be a sidecar.
-    assert many["plain"]["GET /networks"] == 1
-    assert many["plain"].total() <= 5
+    assert many["plain"]["GET /networks"] == 0
+    assert many["plain"].total() <= 4
 
 
 @pytest.mark.parametrize("is_running", [False, True])
