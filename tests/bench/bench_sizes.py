@@ -67,7 +67,7 @@ _CHANGES: Final = (
 def _fill(host: LabHost, weave: str, factor: int, aliases: int) -> None:
     networks = 6 * factor
     router = "curl -sf -X PUT --unix-socket /run/weave/router.sock"
-    host.run(f"{weave} launch --encrypt", timeout=_LIMIT_S)
+    host.run(f"{weave} launch --encrypt --proxy", timeout=_LIMIT_S)
     host.run(f"{router} 'localhost/network/net[0-{networks - 1}]'", timeout=_LIMIT_S)
     host.run(f"{weave} network wait net{networks - 1}", timeout=_LIMIT_S)
     host.run(f"{router} 'localhost/name/weave:extern/10.32.9.9?fqdn=x[1-{100 * factor}].weave.local'")

@@ -65,7 +65,6 @@ def test_names_resolve_before_and_after_a_reboot(machine: Machine, peer: LabHost
     check_names()
     machine.run("systemctl restart systemd-resolved systemd-networkd")
     check_names()
-    machine.run("weave stop-proxy")  # the plugin alone restores the settings
     machine.reboot()
     check_names()
     assert machine.run("cat /etc/resolv.conf") == resolv_conf

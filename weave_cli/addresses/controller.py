@@ -118,7 +118,10 @@ class AddressController:
 
         follows_connect: a `connect` event was left out, so that one observation covers both.
         """
-        if follows_connect or action in ("connect", "rename"):  # connecting a stopped container causes no event
+        if follows_connect or action in (
+            "connect",
+            "rename",
+        ):  # connecting a stopped container causes no event
             self._foreign.discard(container)
         if self._serves_docker and action in _ASSIGNMENT_EVENTS and container not in self._foreign:
             self._containers.add(container, now)

@@ -13,9 +13,15 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from weave_cli.base.constants import HOST_PROC_MOUNT
 from weave_cli.base.host_text import read_host_text
 
 PROC: Final = Path("/proc")
+
+
+def find_host_proc() -> Path:
+    """Return the host's /proc, which the plugin's container has as a mount."""
+    return mount if (mount := Path(HOST_PROC_MOUNT)).is_dir() else PROC
 
 
 def list_processes(proc: Path = PROC) -> list[Path]:

@@ -13,7 +13,8 @@ from weave_cli.router_api.report.mtu import MtuReport, PeerMtu
 
 #: Restarting containers one by one does not help, because new ones get the MTU of those that run.
 ADJUST_CONTAINERS: Final = decide(
-    "The proxy adjusts running containers, but stays part of this host's configuration", "weave launch-proxy"
+    "The plugin adjusts running containers, but stays part of this host's configuration",
+    "weave relaunch --plugin",
 ) + advise("Or stop all of them for ten seconds.")
 
 

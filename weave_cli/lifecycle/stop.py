@@ -287,7 +287,8 @@ def record_stop(session: Session, only: Component | None) -> None:
     """Migrate the configuration while the daemons exist, and note a daemon that is stopped on its own."""
     try:
         config = load_config(session.client, session.settings)
-        if only and only != "router" and only in config.daemons:
+        is_known = only in config.daemons or (only == "proxy" and config.has_unused_proxy)
+        if only and only != "router" and is_known:
             write_config(replace(config, stopped=config.stopped | {only}))
     except WeaveError as error:
         session.reporter.notice(f"WARNING: the options for the next launch are not stored: {error.message}")

@@ -353,8 +353,8 @@ class Router:
     def is_invited(self) -> bool:
         return self.members is not None and self.members.is_invited()
 
-    def has_proxy(self) -> bool:
-        return self._api.clients.has_proxy()
+    def has_mtu_keeper(self) -> bool:
+        return self._api.clients.has_mtu_keeper()
 
     def peers_forgotten(self, names: frozenset[PeerName]) -> None:
         for subsystem in self._subsystems:

@@ -24,7 +24,7 @@ from tests.lab.addresses.consistency import PROXIED, Container, Host
 
 #: Network `weave` is small, so freed addresses are soon reused and hosts request space from each other.
 DEFAULT_SUBNET: Final = "10.32.0.0/26"
-LAUNCH_OPTIONS: Final = f"--ipalloc-range 10.32.0.0/22 --ipalloc-default-subnet {DEFAULT_SUBNET}"
+LAUNCH_OPTIONS: Final = f"--proxy --ipalloc-range 10.32.0.0/22 --ipalloc-default-subnet {DEFAULT_SUBNET}"
 #: Created with `weave network create`.
 ISOLATED_NETWORK: Final = "shop"
 #: The label of containers that took the name of another one.

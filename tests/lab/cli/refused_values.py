@@ -17,7 +17,7 @@ REFUSED: Final = {
     },
     "launch-router": {"--nickname other $HOST1,$HOST2": "with spaces"},
     "launch-plugin": {"--mesh-network-name=host": "Docker reserves", "--managed": "not part of a swarm"},
-    "launch-proxy": {"-H unix:///run/other.sock": "already running"},
+    "launch-proxy": {"-H 'unix:///run/my proxy.sock'": "without spaces"},
     "relaunch": {
         "--nickname other --mesh-network-name=default": "Docker reserves",
         "--nickname other -H 'unix:///run/my proxy.sock'": "without spaces",

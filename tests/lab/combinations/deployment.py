@@ -217,5 +217,6 @@ class Deployment:
 
     def run_container(self, host: LabHost, name: str, options: str) -> Container:
         docker = "docker $(weave config)" if self.config.attach == "proxy" else "docker"
-        host.run(f"{docker} run -d --init --name {name} {options} busybox sleep 1d")
+        # The first use of the proxy may start it.
+        host.run(f"{docker} run -d --init --name {name} {options} busybox sleep 1d", timeout=180)
         return Container(host, name, Namespace.of(host, name))

@@ -42,7 +42,9 @@ _ATTEMPTS: Final = 5
 
 def check_privileges(deployment: Deployment) -> None:
     host = deployment.members[0]
-    for name in ("weaveproxy",) if deployment.config.services else ("weave", "weaveplugin", "weaveproxy"):
+    names = host.run("docker ps --filter label=works.weave --format '{{.Names}}'").split()
+    assert deployment.config.services or {"weave", "weaveplugin"} <= set(names)
+    for name in names:
         assert host.run(f"docker inspect -f '{{{{.HostConfig.Privileged}}}}' {name}") == "false"
     status = host.run("grep -E '^(Uid|CapEff)' /proc/$(pgrep -f 'datapath[.]forwarder')/status")
     assert status.split() == ["Uid:", *["65528"] * 4, "CapEff:", "0" * 16]

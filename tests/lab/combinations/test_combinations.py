@@ -372,7 +372,8 @@ def check_status(deployment: Deployment) -> None:
 
 def check_reset(host: LabHost, before: set[str]) -> None:
     host.run("docker rm -f $(docker ps -aq --filter ancestor=busybox); rm -f /run/weave-password")
-    host.run("docker kill weaveproxy")  # its sockets stay, as after a crash
+    # Its sockets stay, as after a crash.
+    host.run("docker ps -qf name=weaveproxy | xargs -r docker kill")
     host.run("weave reset", timeout=180)
     # Docker creates this network for the first container of any plugin, and keeps it.
     host.sh("docker network rm docker_gwbridge")

@@ -53,7 +53,7 @@ def test_large_packets_travel_between_hosts(bridged: TwoHosts) -> None:
         lambda: host2.run("docker run -d --init --name two busybox sleep 1d"),
     )
     until(
-        lambda: "mtu 1450" in host1.run("docker exec one ip link show eth0"), 10, "the proxy lowers the MTU"
+        lambda: "mtu 1450" in host1.run("docker exec one ip link show eth0"), 10, "the plugin lowers the MTU"
     )
     address = host2.run("docker inspect -f '{{.NetworkSettings.Networks.bridge.IPAddress}}' two")
     until(lambda: pings_all_sizes(host1, address), 10, "large packets are answered")

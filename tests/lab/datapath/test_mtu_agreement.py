@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -14,6 +15,7 @@ from tests.lab.doctor.diagnosis import find_fix
 from tests.lab.helpers.checks import until
 from tests.lab.helpers.ipv6 import read_mtu
 from tests.lab.helpers.operations import (
+    address,
     at_once,
     connections,
     list_problems,
@@ -36,6 +38,12 @@ def _start(host, name, network="shop"):
         until(lambda: network in networks(host), 60, f"{host.name} has the network")
     start(host, name, f"--net={network}")
     return find_endpoint(host, name)
+
+
+def _attach(host, name):
+    start(host, name, "--net=none")
+    host.run(f"weave attach {name}")
+    return replace(find_endpoint(host, name), address=address(host, name))
 
 
 def _wait_for_container(host, container, mtu):
@@ -92,53 +100,52 @@ def test_containers_follow_when_a_host_with_a_smaller_mtu_joins_and_leaves(lab, 
 
 @pytest.mark.night
 def test_jumbo_hosts_keep_their_traffic_during_a_visit_and_get_their_mtu_back(lab, three_hosts):
-    with_proxy, without, visitor = three_hosts
+    with_plugin, without, visitor = three_hosts
     for host, mtu in zip(three_hosts, (9001, 9001, 1450), strict=True):
         lab.set_mtu(host, mtu)
-    _launch(with_proxy)
-    _launch(without, "--proxy=false $HOST1")
-    with_proxy.run("weave network create shop")
-    with_proxy.run("weave network create --opt com.docker.network.driver.mtu=1400 narrow")
-    one, two = _start(with_proxy, "one"), _start(without, "two")
-    _start(with_proxy, "capped", "narrow")
-    exposed = Endpoint(with_proxy, with_proxy.run("weave expose --network shop"))
-    _wait_for_mesh((with_proxy, without), 8951)
+    _launch(with_plugin)
+    _launch(without, "--plugin=false $HOST1")
+    with_plugin.run("weave network create --opt com.docker.network.driver.mtu=1400 narrow")
+    one, two = _start(with_plugin, "one", "weave"), _attach(without, "two")
+    _start(with_plugin, "capped", "narrow")
+    exposed = Endpoint(with_plugin, with_plugin.run("weave expose"))
+    _wait_for_mesh((with_plugin, without), 8951)
 
     _launch(visitor, "$HOST1")
-    guest = _start(visitor, "guest")
+    guest = _start(visitor, "guest", "weave")
     until(lambda: report(without)["Router"]["Mtu"]["LoweredFor"], 60, "the visitor's limit has arrived")
     check_sizes(one, two)
-    check_sizes(one, _start(with_proxy, "new"))
-    check_sizes(two, _start(without, "newer"))
+    check_sizes(one, _start(with_plugin, "new", "weave"))
+    check_sizes(two, _attach(without, "newer"))
     for host in three_hosts:
         assert "PROBLEMS" in _show_status(host)
     without.run(decided(find_fix(without, "keep an MTU of 8951")), timeout=_LIMIT_S)
     _wait_for_mesh(three_hosts, 1400)
-    _wait_for_container(with_proxy, "one", 1400)
+    _wait_for_container(with_plugin, "one", 1400)
     _wait_for_container(without, "two", 1400)
-    until(lambda: "mtu 1400" in with_proxy.run(f"ip route get {two.address}"), 60, "the host has followed")
+    until(lambda: "mtu 1400" in with_plugin.run(f"ip route get {two.address}"), 60, "the host has followed")
     check_sizes_from_host(exposed, two)
     check_sizes(one, guest)
     check_sizes(two, guest)
     until(lambda: "PROBLEMS" not in _show_status(without), 60, "status is OK again")
-    without.run("weave stop-proxy")
+    without.run("weave stop-plugin")
 
     visitor.run("docker stop weave")
-    at_once(*(lambda host=host: host.run("docker restart weave") for host in (with_proxy, without)))
-    _wait_for_mesh((with_proxy, without), 1400)
+    at_once(*(lambda host=host: host.run("docker restart weave") for host in (with_plugin, without)))
+    _wait_for_mesh((with_plugin, without), 1400)
     visitor.run("docker start weave")
     _wait_for_mesh(three_hosts, 1400)
     visitor.run("docker rm -f guest && weave reset", timeout=_LIMIT_S)
     until(lambda: report(without)["Router"]["Mtu"]["Wanted"] == 8951, _LIMIT_S, "the visitor is forgotten")
-    check_sizes(_start(without, "newest"), two)
-    _wait_for_mesh((with_proxy, without), 1400)
+    check_sizes(_attach(without, "newest"), two)
+    _wait_for_mesh((with_plugin, without), 1400)
     without.run(decided(find_fix(without, "hold the MTU of all hosts at 1400")), timeout=_LIMIT_S)
-    _wait_for_mesh((with_proxy, without), 8951)
+    _wait_for_mesh((with_plugin, without), 8951)
     for container, mtu in (("one", 8951), ("new", 8951), ("capped", 1400)):
-        _wait_for_container(with_proxy, container, mtu)
+        _wait_for_container(with_plugin, container, mtu)
     _wait_for_container(without, "two", 8951)
-    check_sizes(one, find_endpoint(without, "two"))
-    assert list_problems(with_proxy, "containers") == list_problems(without, "containers") == []
+    check_sizes(one, two)
+    assert list_problems(with_plugin, "containers") == list_problems(without, "containers") == []
 
 
 @pytest.mark.night
@@ -174,15 +181,15 @@ def test_ipv6_networks_keep_their_minimum_in_a_tunnel(two_hosts):
 
 
 @pytest.mark.night
-def test_a_narrow_host_does_not_disturb_the_containers_of_a_host_without_a_proxy(lab, two_hosts):
+def test_a_narrow_host_does_not_disturb_the_containers_of_a_host_without_a_plugin(lab, two_hosts):
     wide, narrow = two_hosts
     lab.set_mtu(narrow, 1280)
     options = [write_password(host, "corr3ct-h0rse") for host in two_hosts]
-    _launch(wide, f"--proxy=false {options[0]}")
-    old = _start(wide, "old", "weave")
+    _launch(wide, f"--plugin=false {options[0]}")
+    old = _attach(wide, "old")
     narrow.run(f"weave launch-router {options[1]} $HOST1", timeout=_LIMIT_S)
     until(lambda: report(wide)["Router"]["Mtu"]["LoweredFor"], 60, "the narrow host's limit has arrived")
-    check_sizes(old, _start(wide, "new", "weave"))
+    check_sizes(old, _attach(wide, "new"))
     assert "keep an MTU of 1390" in _show_status(wide)
     assert "containers on host1 keep a larger MTU" in _show_status(narrow)
     wide.run("docker rm -f old new")
@@ -191,13 +198,17 @@ def test_a_narrow_host_does_not_disturb_the_containers_of_a_host_without_a_proxy
 
 @pytest.mark.night
 def test_status_shows_containers_that_an_explicit_mtu_has_left_behind(host):
-    _launch(host, "--proxy=false", "WEAVE_MTU=1350")
-    _start(host, "web", "weave")
-    for before, after in ((1350, 1400), (1400, 1300)):
-        host.run(f"WEAVE_MTU={after} weave relaunch", timeout=_LIMIT_S)
-        assert "PROBLEMS" in _show_status(host)
-        host.run(find_fix(host, f"container web has an MTU of {before}"))
-        until(lambda: "PROBLEMS" not in _show_status(host), 60, "status is OK again")
+    _launch(host, "--plugin=false", "WEAVE_MTU=1350")
+    _attach(host, "web")
+    host.run("WEAVE_MTU=1300 weave relaunch", timeout=_LIMIT_S)
+    assert "PROBLEMS" in _show_status(host)
+    host.run(find_fix(host, "container web has an MTU of 1350"))
+    until(lambda: "PROBLEMS" not in _show_status(host), 60, "status is OK again")
+    host.run("WEAVE_MTU=1400 weave relaunch", timeout=_LIMIT_S)
+    assert "PROBLEMS" in _show_status(host)
+    host.run("weave relaunch --plugin", timeout=_LIMIT_S)
+    _wait_for_container(host, "web", 1400)
+    until(lambda: "PROBLEMS" not in _show_status(host), 60, "status is OK again")
 
 
 @pytest.mark.night

@@ -65,7 +65,7 @@ def check_docker_client(host):
 def check_label_is_not_public(host, value):
     public = host.run(
         "weave report && curl -s 127.0.0.1:6784/{,overview,container,discovery,metrics}"
-        " && for name in weave weaveplugin weaveproxy; do docker logs $name 2>&1; done"
+        " && for name in weave weaveplugin; do docker logs $name 2>&1; done"
     )
     assert '"api"' in public and value not in public
     database = host.run("docker volume inspect -f '{{.Mountpoint}}' weavedb")

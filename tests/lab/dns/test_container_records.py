@@ -42,7 +42,6 @@ def test_names_and_health_follow_containers(joined_pair: tuple[LabHost, LabHost]
     start(near, "client", "--net=shop --link plain:linked $(weave dns-args)")
     _check_connect(near, far)
     _check_health(near, far)
-    _check_attached(near, far)
 
 
 def _check_connect(near: LabHost, far: LabHost) -> None:
@@ -93,8 +92,9 @@ def _check_health(near: LabHost, far: LabHost) -> None:
     wait_for_answer(near, "client", _ALL)
 
 
-def _check_attached(near: LabHost, far: LabHost) -> None:
+def test_health_follows_attached_containers(launched_pair: tuple[LabHost, LabHost]) -> None:
     """Containers of the proxy and of `weave attach` share a host name, and the plugin is not running."""
+    near, far = launched_pair
     start(near, "viewer", "--net=weave $(weave dns-args)")
     far.run("weave stop-plugin")
     far.run("docker $(weave config) run -tdi --name proxied -h pool.weave.local busybox")

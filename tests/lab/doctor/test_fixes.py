@@ -322,7 +322,7 @@ def test_bridges(lab: Lab, spare_host: LabHost) -> None:
     launch(host, "--ipv6")
     follow(host, "has no IPv6")
 
-    host.run("weave stop-proxy")
+    host.run("weave stop-plugin")
     start(host, "guest", "--net=bridge")
     host.run("ip link set $(ls /sys/class/net/docker0/brif) master weave")
     follow(host, "but its network allows")

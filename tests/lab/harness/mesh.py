@@ -67,12 +67,13 @@ class Mesh:
         return self._read_state() == self._launched
 
     def _read_state(self) -> list[dict[str, Any]]:
-        return [_read_host(host) for host in self.hosts]
+        return [_read_host(host, has_proxy=not self.kind.is_encrypted) for host in self.hosts]
 
 
-def _read_host(host: LabHost) -> dict[str, Any]:
+def _read_host(host: LabHost, *, has_proxy: bool) -> dict[str, Any]:
     report = ask_router(host, "/report")
-    assert {"IPAM", "DNS", "Plugin", "Proxy"} <= report.keys()
+    assert {"IPAM", "DNS", "Plugin"} <= report.keys()
+    assert ("Proxy" in report) == has_proxy
     router = report["Router"]
     with closing(cleanup.connect(host)) as docker:
         containers = {

@@ -35,9 +35,10 @@ def read_effective(host):
             if not bind.startswith((DISCOVERY_DIRECTORY, CONFIG, VIRTUAL_DEVICES))
             and not bind.endswith("/containers:ro")
         ]
-        if container["Name"] == "/weaveplugin" and config["Labels"][LABEL] == "0.3.0":
-            # An upgrade adds this capability.
-            host_config["CapAdd"] = sorted({*host_config["CapAdd"], "DAC_OVERRIDE"})
+        if container["Name"] == "/weaveplugin":
+            # An upgrade adds these capabilities.
+            added = ("DAC_OVERRIDE", "SYS_ADMIN", "SYS_PTRACE")
+            host_config["CapAdd"] = [name for name in host_config["CapAdd"] if not name.endswith(added)]
         if container["Name"] == "/weaveplugin" and config["Labels"][LABEL] in ("0.3.0", "0.4.0", "0.5.0"):
             # An upgrade lifts AppArmor's profile.
             host_config["SecurityOpt"].append("apparmor=unconfined")

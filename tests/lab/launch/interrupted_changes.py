@@ -22,9 +22,10 @@ def check_recovers(host):
     """Without any command, all daemons come to run with the stored configuration."""
     jobs = "docker ps -a --format '{{.Names}}' && ls /etc/systemd/system"
     until(lambda: not re.search("weave-recovery|-staged", host.run(jobs)), LIMIT_S, "the change has ended")
-    (level,) = {daemon["options"]["--log-level"] for daemon in read_config(host)["daemons"]}
+    daemons = read_config(host)["daemons"]
+    (level,) = {daemon["options"]["--log-level"] for daemon in daemons}
     assert "WEAVE_" not in host.run("weave status config")
-    assert list_levels(host) == [(name, level) for name in ("plugin", "proxy", "router")]
+    assert list_levels(host) == sorted((daemon["name"], level) for daemon in daemons)
     assert report(host)["Router"]["Encryption"]
     assert "Nothing to restart" in host.run("weave relaunch 2>&1", timeout=LIMIT_S)
     target = until(lambda: address(host, "web"), 60, "the container runs")

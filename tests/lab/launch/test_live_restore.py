@@ -2,12 +2,13 @@
 
 import pytest
 
+from tests.lab.harness.hosts import AS_DOCKER_USER
 from tests.lab.helpers.checks import until, wait_for_ping
 from tests.lab.helpers.operations import names, start
 from tests.lab.helpers.queries import find_pid
 from tests.lab.helpers.remote_docker import has_no_helper
 from tests.lab.helpers.stored_config import CONFIG
-from tests.lab.launch.containers import DAEMONS, LIMIT_S, ON_SHOP, RUN, SLEEP, run
+from tests.lab.launch.containers import DAEMONS, LIMIT_S, ON_SHOP, RUN, SLEEP, list_running, run
 from tests.lab.launch.interrupted_changes import check_recovers, wait_for_daemon
 from weave_cli.cli.forward.frames import SILENCE_LIMIT_S
 
@@ -32,6 +33,7 @@ def test_daemons_and_the_recovery_job_outlast_a_restart_of_docker(restoring):
     run(host, "weave launch --encrypt --log-level info && weave network create shop")
     start(host, "web", "--net=weave --restart=always")
     start(host, "db", ON_SHOP)
+    check_first_use_of_proxy(host)
     restart_docker(host, *DAEMONS, "web", "db")
     check_daemons_follow_docker(host)
 
@@ -44,6 +46,13 @@ def test_daemons_and_the_recovery_job_outlast_a_restart_of_docker(restoring):
     restart_docker(host, "weave-recovery")
     host.run(f"kill -KILL {pid}")
     check_recovers(host)
+
+
+def check_first_use_of_proxy(host):
+    assert list_running(host) == {"weave", "weaveplugin", "web", "db"}
+    first = host.sh(f"{AS_DOCKER_USER} weave env", timeout=LIMIT_S)
+    assert first.stdout == "export DOCKER_HOST=unix:///var/run/weave/weave.sock ORIG_DOCKER_HOST=\n", first
+    assert "Started the proxy" in first.stderr
 
 
 def check_daemons_follow_docker(host):

@@ -27,7 +27,7 @@ def test_the_users_things_stay_and_our_secrets_do_not(spare_host):
     host.run("docker network create -o com.docker.network.bridge.name=weave --subnet 172.29.7.0/24 own")
     host.run(f"{RUN} --net=own --name own {SLEEP}")
 
-    launched = host.run("umask 027 && weave launch --encrypt 2>&1", timeout=LIMIT_S)
+    launched = host.run("umask 027 && weave launch --encrypt --proxy 2>&1", timeout=LIMIT_S)
     assert "Using the existing volume weavedb" in launched
     assert "Using the existing bridge weave" in launched
     assert host.run(f"stat -c %a {_NETWORKD_FILE}") == "644"

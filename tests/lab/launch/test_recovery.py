@@ -36,7 +36,7 @@ def test_killed_commands_keep_the_password(host):
 
 @pytest.mark.night
 def test_a_relaunch_loses_its_terminal_or_the_power(host):
-    run(host, "weave launch --encrypt --log-level info")
+    run(host, "weave launch --encrypt --proxy --log-level info")
     start(host, "web", "--net=weave --restart=always")
     # `script` owns the terminal, as sshd does.
     kill(host, "script -qc 'weave relaunch --log-level debug' /dev/null", wait_for_daemon("proxy", "debug"))

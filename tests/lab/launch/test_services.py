@@ -4,8 +4,10 @@ import json
 
 import pytest
 
+from tests.lab.datapath.traffic import find_endpoint
 from tests.lab.harness.systemd import boot_with_systemd
 from tests.lab.helpers.checks import assert_refused, until, wait_for_ping
+from tests.lab.helpers.ipv6 import read_mtu
 from tests.lab.helpers.operations import address, report, start
 from tests.lab.launch.backups import check_restoration
 from tests.lab.launch.containers import LIMIT_S, ON_SHOP, RUN, SLEEP, list_running, run
@@ -56,7 +58,7 @@ def test_no_container_is_left_down(booting):
     check_restoration(host, "docker rm -f weave weaveplugin && docker volume rm weavedb", "shop", "newer")
 
     run(host, "weave install-service")
-    assert list_running(host) == {"weaveproxy", "web", "kept"}
+    assert list_running(host) == {"web", "kept"}
     host.restart_engine()
     wait_until_up(host)
     reboot(host)
@@ -65,6 +67,7 @@ def test_no_container_is_left_down(booting):
     start(host, "late", ON_SHOP)
     wait_for_ping(host, "late", "kept", timeout=60)
     check_router_sandbox(host)
+    check_plugin_changes_mtus(host)
     host.run("weave network create depot")
     check_restoration(host, "weave stop && rm -r /var/lib/weave-service", "depot", "newest")
     assert host.run("systemctl is-active weave-router") == "active"
@@ -91,6 +94,13 @@ def check_router_sandbox(host):
     for directory in ("/etc", "/root", "/usr", "/var/lib/weave-config"):
         host.run(f"{inside} test ! -w {directory}")
     assert "cannot set sysctls" not in host.run("journalctl -u weave-router")
+
+
+def check_plugin_changes_mtus(host):
+    mtu, web = read_mtu(host, "web"), find_endpoint(host, "web")
+    web.run("ip link set ethwe0 mtu 1500")
+    host.run(f"ip link set {web.port} mtu 1500")
+    until(lambda: read_mtu(host, "web") == mtu, 60, "the plugin has lowered the MTU")
 
 
 def check_router_may_tune_devices_unless_sys_is_read_only(host):
@@ -140,7 +150,7 @@ def check_failed_installation(host):
     host.run(f"mkdir {override}; printf '[Service]\\nExecStartPre=/bin/false\\n' >{override}/fails.conf")
     assert_refused(host.sh("weave install-service", timeout=LIMIT_S), "weave-plugin.service")
     host.run(f"rm -r {override}")
-    assert list_running(host) == {"weave", "weaveplugin", "weaveproxy", "web", "kept"}
+    assert list_running(host) == {"weave", "weaveplugin", "web", "kept"}
     assert host.sh(_LIST_FILES).stdout == ""
 
 
@@ -148,10 +158,10 @@ def check_failed_installation(host):
 def test_commands_act_on_services(booting):
     host = booting
     # `chown $USER` is common advice for "permission denied" from the docker command.
-    run(host, "chown 1000 /var/run/docker.sock && docker restart weaveproxy && weave install-service")
+    run(host, "chown 1000 /var/run/docker.sock && weave install-service")
     # A killed service is restarted, and Docker waits on its socket meanwhile.
     run(host, "kill -KILL $(pgrep -f 'weave_cli[.]plugin') && docker run --rm --net=weave busybox true")
-    assert host.run("docker $(weave config) run --rm busybox hostname -i").startswith("10.")
+    assert run(host, "docker $(weave config 2>/dev/null) run --rm busybox hostname -i").startswith("10.")
     assert "journalctl" in run(host, "! weave logs")
     check_relaunch_of_services(host)
 

@@ -114,7 +114,7 @@ def test_hosts_join_with_a_token_and_one_is_revoked(lab: Lab, family: int) -> No
         and "inet6 fd" in addresses
     )
     for host in three_hosts:
-        text = host.run("docker inspect weave weaveplugin weaveproxy; docker logs weave 2>&1; weave report")
+        text = host.run("docker inspect weave weaveplugin; docker logs weave 2>&1; weave report")
         assert secret not in text and "weave1_" not in text
 
     assert one.run(f"weave revoke --dry-run {two.name}").startswith(f"revoke host {two.name}\n")

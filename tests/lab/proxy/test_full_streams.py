@@ -16,8 +16,8 @@ poll.poll()
 """
 
 
-def test_container_can_be_stopped_after_its_client_has_died(joined_pair):
-    host, _ = joined_pair
+def test_container_can_be_stopped_after_its_client_has_died(launched_host):
+    host = launched_host
     run = "docker $(weave config) run -i --init --log-driver none --name full busybox cat"
     host.sh(f"yes | {run} | {{ head -c 1; sleep 3; }}")
     host.run("docker stop -t 1 full && docker rm full", timeout=30)

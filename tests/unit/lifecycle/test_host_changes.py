@@ -165,7 +165,7 @@ def test_a_rebuilt_configuration_has_only_the_docker_arguments_that_were_given(m
 def test_the_nickname_follows_the_hostname_unless_it_was_given(
     machine, monkeypatch, nickname, loses_config, as_services
 ):
-    machine.launch(encrypt=True, nickname=nickname, conn_limit=7)
+    machine.launch(encrypt=True, proxy=True, nickname=nickname, conn_limit=7)
     if as_services:
         machine.install()
     stored = read_config()

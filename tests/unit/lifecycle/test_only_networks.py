@@ -51,6 +51,7 @@ def test_a_stopped_member_recovers_the_list_without_its_configuration(machine):
     machine.stop()
     config_path("config.json").unlink()
     machine.launch()
+    machine.launch("proxy")
     assert _read_lists(machine) == dict.fromkeys(COMPONENTS, "edge")
 
 

@@ -81,7 +81,7 @@ def test_the_swarm_plugin_returns_after_a_full_disk(machine, repair):
     assert [plugin.is_enabled for plugin in machine.engine.plugins.values()] == [True]
 
 
-@pytest.mark.parametrize("options", [{"password": "secret"}, {"encrypt": True}])
+@pytest.mark.parametrize("options", [{"password": "secret"}, {"encrypt": True, "proxy": True}])
 @pytest.mark.parametrize(
     "step", ["begin", "create router weave", "start router weave", "start plugin weaveplugin"]
 )

@@ -32,10 +32,10 @@ def test_a_script_that_repeats_encrypt(machine):
     machine.launch(encrypt=True, trusted_subnets=_SUBNET)
     machine.stop()
     machine.launch(encrypt=True, dns_domain=_DOMAIN)
-    assert describe(machine) == "--dns-domain encrypted plugin proxy router"
+    assert describe(machine) == "--dns-domain encrypted plugin router"
     machine.stop()
     machine.launch(encrypt=True, dns_domain=_DOMAIN, ipv6=True)
-    assert describe(machine) == "--dns-domain --ipv6 encrypted plugin proxy router"
+    assert describe(machine) == "--dns-domain --ipv6 encrypted plugin router"
 
 
 def test_a_script_that_uses_the_stored_options(machine):

@@ -38,8 +38,9 @@ _DAEMONS: Final = ("router", "plugin", "proxy")
 def launch(options: LaunchOptions, *, dry_run: bool) -> None:
     """Start weave on this host, or join a mesh.
 
-    Starts the router, the network plugin and the Docker API proxy. A plugin or proxy that is already running
-    is left unchanged. To change the options of running daemons, use 'weave relaunch'.
+    Starts the router, the network plugin and the Docker API proxy. With --encrypt or --join, a new host gets
+    the proxy only with --proxy or one of its options, or later from 'weave env'. A plugin or proxy that is
+    already running is left unchanged. To change the options of running daemons, use 'weave relaunch'.
 
     Use --encrypt on the first host, and --join on the others. With --join, the command returns when this host
     is connected. If the host cannot join, the launch fails and is rolled back.

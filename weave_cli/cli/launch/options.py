@@ -158,7 +158,8 @@ launch_proxy_options = stack(
             type=bool,
             default=None,
             metavar="=false",
-            help=f"Do not start the {component}; same as WEAVE_NO_{component.upper()}=1",
+            help=f"Do not start the {component}; same as WEAVE_NO_{component.upper()}=1."
+            " Without =false, start it",
         )
         for component in ("proxy", "plugin")
     ),

@@ -87,7 +87,15 @@ class HostConfig:
         return expand_values(self.values("router"), settings)[1] if "router" in self.daemons else settings
 
     def should_run(self, section: Section) -> bool:
-        return section in self.daemons and section not in self.disabled | self.stopped
+        return section in self.daemons and not self.is_turned_off(section)
+
+    @property
+    def has_unused_proxy(self) -> bool:
+        """Whether this is a member that has never run the proxy. A launch then leaves the proxy out."""
+        return self.is_member and "proxy" not in self.daemons
+
+    def is_turned_off(self, section: Section) -> bool:
+        return section in self.disabled | self.stopped
 
     @property
     def network_name(self) -> str:

@@ -87,6 +87,8 @@ NAMES: Final[Mapping[Section, frozenset[str]]] = {
     "plugin": _list_names("plugin"),
     "swarm-plugin": frozenset({*_MANAGED, "WEAVE_HTTP_ADDR"}),
 }
+#: The flags and variables that affect only the proxy.
+PROXY_NAMES: Final = NAMES["proxy"] - NAMES["router"] - NAMES["plugin"]
 
 
 def collect_values(options: LaunchOptions, settings: Settings) -> Values:

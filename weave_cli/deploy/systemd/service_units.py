@@ -217,7 +217,8 @@ def _format_plugin_unit(plugin: Daemon, docker_socket: str, containers_directory
         description="Docker network plugin of weave",
         dependencies=f"Requires={SOCKET_UNIT}\nAfter={SOCKET_UNIT}",
         # Another user may own Docker's socket and, with userns-remap, the /etc/hosts of containers.
-        capabilities="CAP_NET_ADMIN CAP_NET_RAW CAP_DAC_OVERRIDE",
+        # The last two are for changing the MTU inside containers.
+        capabilities="CAP_NET_ADMIN CAP_NET_RAW CAP_DAC_OVERRIDE CAP_SYS_ADMIN CAP_SYS_PTRACE",
         extra=f"Environment={_quote(f'DOCKER_HOST=unix://{docker_socket}')}",
     )
 

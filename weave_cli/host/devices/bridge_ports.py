@@ -7,7 +7,7 @@ MTU to the sender.
 
 The uplinks' MTU is raised no further than necessary, because br_netfilter reassembles fragments and splits
 them again only at that MTU. A host without br_netfilter would drop the larger packets that result. For the
-same reason, the proxy lowers the MTU of containers from `dockerd --bridge=weave`.
+same reason, the plugin lowers the MTU of containers from `dockerd --bridge=weave`.
 """
 
 from __future__ import annotations

@@ -10,10 +10,12 @@ import os
 import socket
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from typing import NamedTuple
 
+from weave_cli.base.errors import HostError
 from weave_cli.base.host_text import read_rows
-from weave_cli.base.processes import list_processes
+from weave_cli.base.processes import find_host_proc, list_processes
 from weave_cli.host.devices.port_mtus import list_guests
 from weave_cli.host.netlink.interfaces import read_mtu, set_mtu
 from weave_cli.host.netlink.links import Link
@@ -24,13 +26,13 @@ from weave_cli.net.ipv6 import MIN_IPV6_MTU
 # From linux/rtnetlink.h and net_namespace.h.
 _GETNSID = 90
 _NETNSA_NSID = 1
-_NETNSA_PID = 2
+_NETNSA_FD = 3
 #: The scope of an address in /proc/net/if_inet6.
 _GLOBAL_SCOPE = "00"
 
 
 class LargerMtu(NamedTuple):
-    """A container interface and its bridge port. `process` is any PID in the container's namespace."""
+    """A container interface and its bridge port. `process` is the host's PID of any of its processes."""
 
     process: int
     interface: str
@@ -46,6 +48,15 @@ class LargerMtu(NamedTuple):
             return False
 
 
+def can_change_mtus() -> bool:
+    """Whether this process may enter the network namespaces of others."""
+    try:
+        call_in_namespace(1, lambda: None, find_host_proc())
+    except (HostError, OSError):
+        return False
+    return True
+
+
 def find_larger_mtus() -> list[LargerMtu]:
     """Check all containers, including those not managed by weave.
 
@@ -58,7 +69,7 @@ def find_larger_mtus() -> list[LargerMtu]:
         process = None if port.namespace is None else processes.get(port.namespace)
         if process is not None:
             with suppress(OSError):  # the container has exited
-                name = call_in_namespace(process, partial(socket.if_indextoname, port.peer))
+                name = call_in_namespace(process, partial(socket.if_indextoname, port.peer), find_host_proc())
                 results.append(LargerMtu(process, name, port.name, port.mtu, mtu))
     return results
 
@@ -71,7 +82,7 @@ def lower_mtu(larger: LargerMtu) -> int:
     mtu = larger.bridge_mtu
     if mtu < MIN_IPV6_MTU and has_ipv6_address(larger):
         mtu = MIN_IPV6_MTU
-    call_in_namespace(larger.process, lambda: set_mtu(larger.interface, mtu))
+    call_in_namespace(larger.process, lambda: set_mtu(larger.interface, mtu), find_host_proc())
     set_mtu(larger.port, mtu)
     return mtu
 
@@ -87,13 +98,13 @@ def raise_mtu(port: Link, mtu: int) -> None:
     process = None if port.namespace is None else _map_namespaces().get(port.namespace)
     if process is None:
         raise ProcessLookupError
-    call_in_namespace(process, raise_interface)
+    call_in_namespace(process, raise_interface, find_host_proc())
     set_mtu(port.name, mtu)
 
 
 def has_ipv6_address(larger: LargerMtu) -> bool:
     with suppress(FileNotFoundError):  # a kernel without IPv6
-        rows = read_rows(f"/proc/{larger.process}/net/if_inet6")
+        rows = read_rows(f"{find_host_proc()}/{larger.process}/net/if_inet6")
         return any((scope, name) == (_GLOBAL_SCOPE, larger.interface) for *_, scope, _, name in rows)
     return False
 
@@ -102,14 +113,19 @@ def _map_namespaces() -> dict[int, int]:
     """Map each namespace ID, as shown by `ip netns list-id`, to a PID in that namespace."""
     pids: dict[int, int] = {}
     seen: set[int] = set()
-    for process in list_processes():
-        pid = int(process.name)
+    for process in list_processes(find_host_proc()):
         with suppress(FileNotFoundError, ProcessLookupError, PermissionError):  # exited or hidden
             inode = (process / "ns/net").stat().st_ino
             if inode not in seen:
-                # Attributes follow a struct rtgenmsg of 4 bytes.
-                response = request(_GETNSID, bytes(4) + encode_attributes({_NETNSA_PID: pid}))
-                pids[read_number(read_attributes(response[4:])[_NETNSA_NSID])] = pid
+                pids[_read_namespace_id(process / "ns/net")] = int(process.name)
                 seen.add(inode)
     pids.pop(-1, None)  # namespaces without an ID
     return pids
+
+
+def _read_namespace_id(path: Path) -> int:
+    """Asks by descriptor, because the kernel would look a PID up in our own PID namespace."""
+    with path.open("rb", buffering=0) as namespace:
+        # Attributes follow a struct rtgenmsg of 4 bytes.
+        response = request(_GETNSID, bytes(4) + encode_attributes({_NETNSA_FD: namespace.fileno()}))
+    return read_number(read_attributes(response[4:])[_NETNSA_NSID])

@@ -11,10 +11,12 @@ import errno
 import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from pathlib import Path
 from typing import Final, TypeVar
 
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError
+from weave_cli.base.processes import PROC
 from weave_cli.host.netlink.links import Interface, dump_interfaces
 from weave_cli.host.netlink.threads import call_in_thread
 from weave_cli.net.addresses import Cidr
@@ -47,14 +49,15 @@ def is_in_our_namespace(pid: int) -> bool:
     return os.path.samestat(os.stat(_path_of(pid)), os.stat("/proc/thread-self/ns/net"))
 
 
-def call_in_namespace(pid: int, function: Callable[[], T]) -> T:
+def call_in_namespace(pid: int, function: Callable[[], T], proc: Path = PROC) -> T:
     """Run a function in a process's namespace, and pass on its result or exception.
 
     Interrupts are deferred until it returns, so that the caller knows what to undo. Raises ProcessLookupError
     if the process has exited, and HostError if not root.
     """
-    _check_reachable(_path_of(pid))
-    return _enter_and_call(lambda: _enter(_path_of(pid)), function, name=f"namespace of {pid}")
+    path = _path_of(pid, proc)
+    _check_reachable(path)
+    return _enter_and_call(lambda: _enter(path), function, name=f"namespace of {pid}")
 
 
 def call_in_new_namespace(function: Callable[[], T]) -> T:
@@ -109,8 +112,8 @@ def _needs_root(action: str, number: int) -> HostError:
     return HostError(message, hint="weave must be run as root.", code=Code.NOT_ROOT)
 
 
-def _path_of(pid: int) -> str:
-    return f"/proc/{pid}/ns/net"
+def _path_of(pid: int, proc: Path = PROC) -> str:
+    return f"{proc}/{pid}/ns/net"
 
 
 def _check_reachable(namespace: str) -> None:

@@ -112,7 +112,10 @@ def _explain_mtu(client: Docker, container: str | None, larger: LargerMtu) -> Fi
         fix = advise_on_restart(client, [container])
     else:
         when = f'After setting "mtu": {larger.bridge_mtu} in {find_docker_service().config_file}'
-        fix = offer(_START_PROXY, "The proxy lowers it, but stays part of this host's configuration")
+        fix = offer(
+            paste(Safe.RECREATE, "plugin"),
+            "The plugin lowers it, but stays part of this host's configuration",
+        )
         fix += advise("Or configure Docker's own network.") + advise_on_docker_restart(when=when)
     name = container or f"on port {larger.port}"
     return warning(

@@ -56,7 +56,7 @@ def check_own_mtu(router: Router, mtu: int, underlay_mtu: int) -> Finding:
 def explain_smaller(client: Docker, smaller: SmallerMtu) -> Finding:
     if smaller.container is None:
         name = f"on port {smaller.port.name}"
-        fix = advise("detach it and attach it again, or launch the proxy, which raises the MTU")
+        fix = advise("detach it and attach it again, or launch the plugin, which raises the MTU")
     else:
         name = smaller.container
         fix = advise_on_restart(client, [name])

@@ -50,7 +50,7 @@ class Observation:
     #: The largest MTU of running containers; 0 if there are none.
     containers: int
     #: Whether the MTU of running containers can be changed.
-    has_proxy: bool
+    has_mtu_keeper: bool
     #: The other hosts in the mesh. Go routers announce nothing.
     hosts: Mapping[PeerName, Announcement | None]
     #: The hosts that own addresses, and are therefore expected back.
@@ -95,7 +95,7 @@ class MtuAgreement:
             self._choose(seen)
         else:
             self.limit = self.mtu = self.wanted = self._explicit
-        if self._explicit is None and not seen.has_proxy:
+        if self._explicit is None and not seen.has_mtu_keeper:
             # Also without containers: one may start before we hear of a lower limit.
             self.kept = max(seen.containers, min(self.wanted, self.mtu))
         else:
@@ -140,7 +140,7 @@ class MtuAgreement:
         minimum = MIN_IPV6_MTU if needs_ipv6 or self._is_limited else _MIN_MTU
         self.limit = self._path_limit
         self.wanted = max(min((self.limit, *(host.limit for host in announcements))), minimum)
-        fixed = 0 if seen.has_proxy else seen.containers
+        fixed = 0 if seen.has_mtu_keeper else seen.containers
         # Smaller containers do not delay a rise: their Docker network may ask for their MTU.
         if fixed and fixed == seen.current:
             self.limit = min(self.limit, fixed)

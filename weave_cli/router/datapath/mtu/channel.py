@@ -26,7 +26,7 @@ class Announcement(NamedTuple):
 
     limit: the largest MTU that it can agree to. mtu: the one that it uses. is_explicit: that is WEAVE_MTU.
     has_ipv6: its containers get IPv6 addresses. kept: the MTU that its running containers may keep,
-    usually for lack of a proxy; otherwise 0.
+    usually for lack of a plugin; otherwise 0.
     """
 
     limit: int

@@ -43,10 +43,10 @@ _MAX_ROUTES_LIFETIME_S: Final = 15.0
 
 
 class MtuUsers(Protocol):
-    """Who depends on the MTU: the other hosts that are expected to return, and the proxy."""
+    """Who depends on the MTU: the other hosts that are expected to return, and the plugin."""
 
     def list_watched(self) -> Collection[PeerName]: ...
-    def has_proxy(self) -> bool: ...
+    def has_mtu_keeper(self) -> bool: ...
 
 
 class MtuService:
@@ -140,8 +140,8 @@ class MtuService:
         return 0 if agreement.kept == agreement.wanted else agreement.kept
 
     async def _update(self) -> None:
-        # Listing many containers is slow, and the proxy keeps them right once it has lowered them.
-        if not self._users.has_proxy() or self._container_mtu > self._datapath.mtu:
+        # Listing many containers is slow, and the plugin keeps them right once it has lowered them.
+        if not self._users.has_mtu_keeper() or self._container_mtu > self._datapath.mtu:
             self._container_mtu = await asyncio.to_thread(find_container_mtu, 0)
         seen = self._decide(self._datapath.upkeep.network.underlay_mtu, self._datapath.mtu)
         self._save(seen)
@@ -180,7 +180,7 @@ class MtuService:
             has_ipv6=upkeep.has_ipv6_networks(),
             current=current,
             containers=self._container_mtu,
-            has_proxy=self._users.has_proxy(),
+            has_mtu_keeper=self._users.has_mtu_keeper(),
             hosts={
                 name: self.channel.find(uid)
                 for name, uid in node.map_uids().items()

@@ -32,7 +32,7 @@ def test_container_attached_twice(mocker: MockerFixture, attached: str, message:
 @pytest.mark.parametrize(
     ("interface", "remedy"),
     [
-        ("eth0", "configuration. To go ahead, run: weave relaunch --recreate proxy"),
+        ("eth0", "configuration. To go ahead, run: weave relaunch --recreate plugin"),
         ("ethwe0", "docker restart a"),
         ("ethwe", "ip link set ethwe mtu 1450"),
     ],

@@ -26,7 +26,7 @@ class Host:
     uplink: int
     explicit: int | None = None
     has_ipv6: bool = False
-    has_proxy: bool = True
+    has_mtu_keeper: bool = True
     containers: int = 0
     current: int = 0
     paths: dict = field(default_factory=dict)
@@ -61,7 +61,7 @@ class Mesh:
                     has_ipv6=host.has_ipv6,
                     current=host.current,
                     containers=host.containers,
-                    has_proxy=host.has_proxy,
+                    has_mtu_keeper=host.has_mtu_keeper,
                     hosts=others | self.earlier | dict.fromkeys(self.unannounced),
                     owners=self.owners,
                     paths=host.paths,
@@ -75,7 +75,7 @@ class Mesh:
                     kept=host.agreement.kept,
                 )
                 host.current = host.agreement.mtu
-                if host.has_proxy and host.containers:
+                if host.has_mtu_keeper and host.containers:
                     host.containers = host.current
             seen |= set(self.mtus) if second else set()
         return seen
@@ -179,9 +179,9 @@ def test_release_0_7_is_followed_until_its_upgrade():
     assert mesh.mtus == [1280, 1280]
 
 
-@pytest.mark.parametrize("remedy", [{"has_proxy": True}, {"containers": 0}])
+@pytest.mark.parametrize("remedy", [{"has_mtu_keeper": True}, {"containers": 0}])
 def test_the_mtu_does_not_fall_under_containers_that_cannot_follow(remedy):
-    mesh = Mesh({A: Host(1450, has_proxy=False), B: Host(1450, containers=1450)})
+    mesh = Mesh({A: Host(1450, has_mtu_keeper=False), B: Host(1450, containers=1450)})
     mesh.run()
     mesh.hosts[A].containers = 1450
     mesh.hosts[C] = Host(1300)
@@ -195,7 +195,7 @@ def test_the_mtu_does_not_fall_under_containers_that_cannot_follow(remedy):
 
 
 def test_hosts_without_proxies_and_containers_do_not_wait_for_each_other():
-    mesh = Mesh({A: Host(1450, has_proxy=False), B: Host(1450, has_proxy=False)})
+    mesh = Mesh({A: Host(1450, has_mtu_keeper=False), B: Host(1450, has_mtu_keeper=False)})
     mesh.run()
     mesh.hosts[C] = Host(1300)
     mesh.run()
@@ -203,14 +203,14 @@ def test_hosts_without_proxies_and_containers_do_not_wait_for_each_other():
 
 
 def test_the_mtu_does_not_rise_above_containers_that_cannot_follow():
-    mesh = Mesh({A: Host(1450, has_proxy=False, containers=1300, current=1300), B: Host(1450)})
+    mesh = Mesh({A: Host(1450, has_mtu_keeper=False, containers=1300, current=1300), B: Host(1450)})
     assert mesh.run(60) == {1300}
-    mesh.hosts[A].has_proxy = True
+    mesh.hosts[A].has_mtu_keeper = True
     assert mesh.run() == {1450}
 
 
 def test_containers_whose_network_asks_for_less_do_not_lower_the_mtu():
-    mesh = Mesh({A: Host(1450, has_proxy=False, containers=1000, current=1450), B: Host(1450)})
+    mesh = Mesh({A: Host(1450, has_mtu_keeper=False, containers=1000, current=1450), B: Host(1450)})
     assert mesh.run(60) == {1450}
 
 

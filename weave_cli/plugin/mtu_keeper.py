@@ -1,8 +1,8 @@
 """Gives running containers the MTU of their bridge.
 
 It affects Docker's own containers with `dockerd --bridge=weave` as soon as they are connected, and all
-containers when the mesh's MTU changes. The proxy does this because, unlike router and plugin, it is allowed
-to enter the containers' network namespaces.
+containers when the mesh's MTU changes. The plugin does this because the router, which parses untrusted
+input, may not enter the containers' network namespaces.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from weave_cli.base.backoff import Backoff
 from weave_cli.base.errors import DockerError, WeaveError
 from weave_cli.base.settings import Settings
 from weave_cli.daemon.tasks import in_thread
+from weave_cli.engine.connection.client import open_docker
 from weave_cli.host.changes import receive_event, receive_pending
 from weave_cli.host.devices.bridge_ports import open_device_events, read_changed
 from weave_cli.host.devices.guest_mtu import find_larger_mtus, lower_mtu, raise_mtu
@@ -28,6 +29,7 @@ from weave_cli.host.devices.port_mtus import (
 )
 from weave_cli.host.netlink.interfaces import read_mtu
 from weave_cli.host.netlink.links import Link
+from weave_cli.local.smaller_mtus import find_smaller_mtus
 from weave_cli.net.networks import find_network
 
 log = logging.getLogger(__name__)
@@ -113,10 +115,6 @@ class _MtuKeeper:
         return True
 
     def _raise(self) -> None:
-        # Imported late, like the rest of the proxy that needs the Docker SDK.
-        from weave_cli.engine.connection.client import open_docker
-        from weave_cli.local.smaller_mtus import find_smaller_mtus
-
         for port, _, wanted in find_smaller_mtus(open_docker(self._settings)):
             with self._logging_errors(port.name):
                 raise_mtu(port, wanted)
