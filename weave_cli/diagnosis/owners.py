@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from weave_cli.base.durations import describe_duration
+from weave_cli.base.errors import RouterError
 from weave_cli.base.escaping import is_plain_word
 from weave_cli.router_api.report.ipam import Lease, Owner
 from weave_cli.router_api.report.mesh import Member
@@ -34,3 +35,12 @@ def describe_removal(lease: Lease) -> str:
     if not lease["HasMajority"]:
         return "it is ephemeral, but is not removed until a majority of hosts is reachable"
     return f"it is ephemeral, and is removed in {describe_duration(max(1, lease['RemainingSeconds']))}"
+
+
+def check_unambiguous(nickname: str, unreachable: Sequence[str]) -> None:
+    """Raise RouterError if `weave rmpeer` would have to choose among the owners with these peer names."""
+    if len(unreachable) > 1:
+        raise RouterError(
+            f"several unreachable hosts are named {nickname}, and some may still use their addresses:"
+            f" give the peer name of the one that is gone ({' or '.join(sorted(unreachable))})"
+        )

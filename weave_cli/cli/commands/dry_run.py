@@ -13,6 +13,7 @@ from weave_cli.base.plan import PlannedAction, removal
 from weave_cli.base.settings import Settings
 from weave_cli.cli.members.sole_services import report_sole_services
 from weave_cli.deploy.systemd.boot_guard import plan_boot_guard_removal
+from weave_cli.diagnosis.owners import check_unambiguous
 from weave_cli.diagnosis.reinstalled_hosts import find_takeover_hint
 from weave_cli.engine import lookup
 from weave_cli.engine.connection.client import Docker
@@ -23,7 +24,7 @@ from weave_cli.host.netlink.netns import is_in_our_namespace
 from weave_cli.local.status import read_report
 from weave_cli.net.addresses import AddressSpec, Cidr, format_address, list_unused
 from weave_cli.router_api.report.dns import list_live_names
-from weave_cli.router_api.report.ipam import check_unambiguous, list_owners
+from weave_cli.router_api.report.ipam import list_owners
 from weave_cli.router_api.report.reports import Report
 from weave_cli.router_api.sync import RouterClient
 

@@ -25,6 +25,7 @@ from weave_cli.cli.framework.location import Needs, find_remote_host, runs_remot
 from weave_cli.cli.framework.output_options import get_output
 from weave_cli.cli.output.console import paint, print_stderr, print_wrapped, show, show_raw, write_file
 from weave_cli.cli.output.result import Output
+from weave_cli.diagnosis.leaks import describe_leaks
 from weave_cli.local.router_call import call_router
 from weave_cli.local.status import read_daemon_status, read_report
 from weave_cli.router_api.error_reasons import Reason, RequestRefusedError
@@ -113,7 +114,7 @@ def _list_services(settings: Settings) -> Iterator[str]:
     if services.proxy:
         yield f"\n        Service: proxy\n        Address: {' '.join(services.proxy)}"
     if services.has_plugin:
-        leaks = str(services.leaks or "")
+        leaks = describe_leaks(services.leaks) if services.leaks else ""
         line = f"\n          Leaks: {leaks}" if leaks else ""
         yield f"\n        Service: plugin\n     DriverName: weave{line}"
     if services.has_swarm_plugin:

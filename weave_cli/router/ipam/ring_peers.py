@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from weave_cli.base.peer_names import UNKNOWN_PEER, PeerName, format_peer_name
+from weave_cli.diagnosis.owners import check_unambiguous
 from weave_cli.net.addresses import Cidr, Range
 from weave_cli.router.ipam.address_pool import AddressPool
 from weave_cli.router.ipam.nicknames import Nicknames
 from weave_cli.router.ipam.ring import join_ranges
 from weave_cli.router.mesh.gossip import PeerDirectory
-from weave_cli.router_api.report.ipam import check_unambiguous
 
 
 class RingPeers:

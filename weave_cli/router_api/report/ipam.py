@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import NotRequired, TypedDict
-
-from weave_cli.base.errors import RouterError
 
 
 class Paxos(TypedDict):
@@ -129,15 +126,6 @@ class Owner:
     size: int
     """Number of addresses."""
     is_reachable: bool
-
-
-def check_unambiguous(nickname: str, unreachable: Sequence[str]) -> None:
-    """Raise RouterError if `weave rmpeer` would have to choose among the owners with these peer names."""
-    if len(unreachable) > 1:
-        raise RouterError(
-            f"several unreachable hosts are named {nickname}, and some may still use their addresses:"
-            f" give the peer name of the one that is gone ({' or '.join(sorted(unreachable))})"
-        )
 
 
 def list_owners(ipam: Ipam, own_name: str) -> list[Owner]:

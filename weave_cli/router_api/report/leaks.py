@@ -18,18 +18,3 @@ class Leaks:
     """Leaks that the plugin's last scan found; they are removed if the next scan confirms them."""
     removed: Mapping[str, int]
     """Leaks that were removed since the plugin started."""
-
-    def __str__(self) -> str:
-        """Summarize the leaks, as in `2 found (1 endpoint, 1 device), 3 removed`.
-
-        The result is empty if there never were any.
-        """
-        if not any((*self.suspected.values(), *self.removed.values())):
-            return ""
-        kinds = ", ".join(
-            f"{count} {kind.removesuffix('es' if kind == 'addresses' else 's') if count == 1 else kind}"
-            for kind, count in self.suspected.items()
-            if count
-        )
-        found = f"{sum(self.suspected.values())} found" + (f" ({kinds})" if kinds else "")
-        return f"{found}, {sum(self.removed.values())} removed"
