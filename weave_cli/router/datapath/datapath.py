@@ -17,6 +17,7 @@ from weave_cli.daemon.tasks import Tasks
 from weave_cli.host.network import HostNetwork, release_ports
 from weave_cli.net.addresses import Cidr
 from weave_cli.net.networks import AUTOMATIC, Network
+from weave_cli.router.datapath.device_events import follow_devices
 from weave_cli.router.datapath.filter_upkeep import FilterUpkeep
 from weave_cli.router.datapath.host_upkeep import HostUpkeep
 from weave_cli.router.datapath.isolated_networks import IsolatedNetworkManager
@@ -136,9 +137,10 @@ class DataPath:
         await self.isolated_networks.open()
         list_silent = self.connections.vxlan.list_silent_tunnels
         reset = self.connections.kernel.reset_peers
+        device_listeners = (self._ports.on_device_changes, self.upkeep.on_device_changes)
         self._repair_tasks = (
             supervise("host network", lambda: self.upkeep.repair_forever(self.connections.resume)),
-            supervise("MTU of uplinks", self.upkeep.follow_guest_mtus),
+            supervise("device events", lambda: follow_devices(device_listeners)),
             supervise("IPv4 routes", lambda: self.upkeep.follow_routes(ipv6=False)),
             supervise("IPv6 routes", lambda: self.upkeep.follow_routes(ipv6=True)),
             supervise("bridge ports", self._ports.run),

@@ -13,8 +13,6 @@ from typing import Final
 
 from weave_cli.base.constants import DOCKER_GATEWAY_BRIDGE
 from weave_cli.base.errors import HostError
-from weave_cli.host.changes import receive_event, receive_pending
-from weave_cli.host.devices.bridge_ports import open_device_events
 from weave_cli.host.devices.port_guard import (
     HAIRPIN,
     ISOLATED,
@@ -26,7 +24,7 @@ from weave_cli.host.devices.port_guard import (
 from weave_cli.host.devices.wanted_ports import FLAG_NAMES, WantedPorts
 from weave_cli.host.netlink.endpoint_requests import PortOption
 from weave_cli.host.netlink.links import Link, find_link_by_index, list_links
-from weave_cli.host.netlink.netlink_socket import read_index, split_messages
+from weave_cli.router.datapath.device_events import DeviceChanges
 
 log = logging.getLogger(__name__)
 
@@ -45,22 +43,31 @@ class PortUpkeep:
         self._links: dict[int, Link] = {}
         #: The names of the ports that have left their bridge, by index.
         self.detached: Mapping[int, str] = {}
+        #: The indices of the devices to check; None for all.
+        self._due: set[int] | None = None
+        self._wake = asyncio.Event()
+
+    def on_device_changes(self, changes: DeviceChanges) -> None:
+        self._due = self._due | changes.indices if self._due is not None and changes.is_complete else None
+        self._wake.set()
 
     async def run(self) -> None:
         """Check all ports, then each one that is added or changed. Runs forever."""
-        with open_device_events() as events:
-            datagrams = [b""]
-            while True:
-                try:
-                    self._set_detached(await asyncio.to_thread(self._update, datagrams))
-                    while self._unchecked:
-                        self._check_filters(self._unchecked.pop())
-                except HostError as error:
-                    log.error("%s", error)
-                    await asyncio.sleep(_RETRY_S)
-                    datagrams = [b"", *receive_pending(events)]
-                else:
-                    datagrams = [await receive_event(events), *receive_pending(events)]
+        self._due = None
+        while True:
+            self._wake.clear()
+            due: set[int] | None = self._due
+            self._due = set()
+            try:
+                self._set_detached(await asyncio.to_thread(self._update, due))
+                while self._unchecked:
+                    self._check_filters(self._unchecked.pop())
+            except HostError as error:
+                log.error("%s", error)
+                await asyncio.sleep(_RETRY_S)
+                self._due = None
+            else:
+                await self._wake.wait()
 
     def _set_detached(self, ports: Collection[Link]) -> None:
         """They are only reported: the router cannot tell which bridge a port had, or why it has left."""
@@ -71,11 +78,11 @@ class PortUpkeep:
         for index in before.keys() - self.detached.keys():
             self._check_filters(index)
 
-    def _update(self, datagrams: list[bytes]) -> list[Link]:
-        """Correct the flags of the ports that these events concern. Returns all detached ports."""
+    def _update(self, due: set[int] | None) -> list[Link]:
+        """Correct the flags of the ports that these devices concern. Returns all detached ports."""
         before = dict(self._links)
-        if all(datagrams):
-            changed = self._read_changed(datagrams)
+        if due is not None:
+            changed = self._read_changed(due)
         else:  # at startup, or after lost events
             self._links = {link.index: link for link in list_links()}
             changed = set(self._links)
@@ -97,8 +104,7 @@ class PortUpkeep:
                 self._unchecked.add(port.index)
         return WantedPorts(self._links.values()).list_detached()
 
-    def _read_changed(self, datagrams: list[bytes]) -> set[int]:
-        changed = {read_index(body) for datagram in datagrams for _, _, body in split_messages(datagram)}
+    def _read_changed(self, changed: set[int]) -> set[int]:
         # Events may be stale, and those from the bridge lack the port's options.
         for index in changed:
             self._links.pop(index, None)

@@ -56,7 +56,8 @@ class Shortcut:
 
     def __init__(self, *, is_enabled: bool) -> None:
         self._is_enabled = is_enabled
-        self._is_filtered = False
+        #: Set while the host filters bridges.
+        self._filtered = asyncio.Event()
         self._cache = FlowCache()
         # A single thread, so that an event is applied after the look-up that it outdates.
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="shortcut")
@@ -72,10 +73,11 @@ class Shortcut:
     def start(self) -> None:
         self._thread.submit(clear_all_ports)
         if self._is_enabled:
-            self._is_filtered = filters_any_family()
+            if filters_any_family():
+                self._filtered.set()
             self._tasks = [
-                supervise("shortcut entries", lambda: self._follow(open_fdb_events(), finds_devices=False)),
-                supervise("shortcut devices", lambda: self._follow(open_device_events(), finds_devices=True)),
+                supervise("shortcut entries", lambda: self._follow(open_fdb_events, finds_devices=False)),
+                supervise("shortcut devices", lambda: self._follow(open_device_events, finds_devices=True)),
                 supervise("shortcut firewall", self._follow_firewall),
             ]
 
@@ -89,25 +91,31 @@ class Shortcut:
         report = ShortcutReport(
             Enabled=self._is_enabled, Flows=len(self._cache), Obstacles=[*obstacles.values()]
         )
-        if self._is_enabled and not self._is_filtered:
+        if self._is_enabled and not self._filtered.is_set():
             report["IsUnneeded"] = True
         return report
 
-    async def _follow(self, source: AbstractContextManager[socket.socket], *, finds_devices: bool) -> None:
-        with source as events:
-            datagrams = [b""]
-            while True:
-                is_complete = all(datagrams)  # not at startup, or after lost events
-                if is_complete:
-                    await self._call(self._cache.invalidate, datagrams)
-                else:
-                    await self._call(self._cache.clear)
-                if finds_devices:
-                    changed = [link for datagram in datagrams for link in read_changed(datagram)]
-                    self._start_samplers(changed if is_complete else await self._call(list_links))
-                datagrams = [await receive_event(events), *receive_pending(events)]
-                while not (self._is_filtered or len(self._cache)):  # no flow exists, and none is being added
+    async def _follow(
+        self, subscribe: Callable[[], AbstractContextManager[socket.socket]], *, finds_devices: bool
+    ) -> None:
+        """Read these events while flows exist or are being added. Flows cannot wait for a batch of events."""
+        while True:
+            await self._filtered.wait()
+            with subscribe() as events:
+                datagrams = [b""]
+                while self._filtered.is_set() or len(self._cache):
+                    await self._apply_events(datagrams, finds_devices=finds_devices)
                     datagrams = [await receive_event(events), *receive_pending(events)]
+
+    async def _apply_events(self, datagrams: list[bytes], *, finds_devices: bool) -> None:
+        is_complete = all(datagrams)  # not at startup, or after lost events
+        if is_complete:
+            await self._call(self._cache.invalidate, datagrams)
+        else:
+            await self._call(self._cache.clear)
+        if finds_devices:
+            changed = [link for datagram in datagrams for link in read_changed(datagram)]
+            self._start_samplers(changed if is_complete else await self._call(list_links))
 
     async def _follow_firewall(self) -> None:
         with ExitStack() as stack:
@@ -134,12 +142,12 @@ class Shortcut:
     async def _follow_filtering(self) -> None:
         """Start or end the sampling if bridge filtering has been turned on or off."""
         is_filtered = filters_any_family()
-        if is_filtered and not self._is_filtered:
+        if is_filtered and not self._filtered.is_set():
             links = await self._call(list_links)  # first, so that a failure is retried
-            self._is_filtered = True
+            self._filtered.set()
             self._start_samplers(links)
-        elif not is_filtered and (self._is_filtered or len(self._cache)):
-            self._is_filtered = False
+        elif not is_filtered and (self._filtered.is_set() or len(self._cache)):
+            self._filtered.clear()
             await cancel(*self._samplers.values())
             self._samplers.clear()
             self._networks.clear()
@@ -147,7 +155,7 @@ class Shortcut:
             await self._call(self._cache.clear)
 
     def _start_samplers(self, links: list[Link]) -> None:
-        if not self._is_filtered:
+        if not self._filtered.is_set():
             return
         for link in links:
             is_ours = link.name.startswith((VXLAN_DEVICE, VXLAN_PREFIX, VXLAN6_PREFIX))

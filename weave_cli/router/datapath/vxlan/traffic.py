@@ -109,7 +109,10 @@ class TrafficMonitor:
         """Check the paths that were used since the last poll, and pause. Returns whether there were any."""
         since = self._polled_at
         self._polled_at = read_steady()
-        used, cpu_s = await asyncio.to_thread(_read, self._list_devices(), since)
+        used: list[FdbEntry] = []
+        cpu_s = 0.0
+        if self._neighbours:  # broadcasts pass the device even if no path uses it
+            used, cpu_s = await asyncio.to_thread(_read, self._list_devices(), since)
         selected = self._selector.select(used, self._neighbours, self._polled_at)
         for conn_id in selected:
             self._check(conn_id)
