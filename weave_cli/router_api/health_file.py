@@ -23,8 +23,7 @@ from weave_cli.base.json_values import Json, JsonError
 from weave_cli.router_api.report.plugin_problems import PluginProblems
 
 DAEMONS: Final = ("plugin", "proxy")
-TOUCH_INTERVAL_S: Final = 5.0
-#: A daemon that has missed two intervals hangs.
+#: A daemon hangs if its file is older. It touches the file three times within this time.
 MAX_AGE_S: Final = 12.0
 
 

@@ -6,12 +6,15 @@ import asyncio
 import os
 from contextlib import suppress
 from pathlib import Path
+from typing import Final
 
 from weave_cli.base.atomic_files import replace_file
 from weave_cli.daemon.supervision import list_failing_tasks, supervise
-from weave_cli.daemon.tasks import time_to_tick
-from weave_cli.router_api.health_file import TOUCH_INTERVAL_S, Health, encode_health
+from weave_cli.daemon.tasks import POLL_INTERVAL_S, time_to_tick
+from weave_cli.router_api.health_file import Health, encode_health
 from weave_cli.router_api.report.plugin_problems import PluginProblems
+
+_INTERVAL_S: Final = 2 * POLL_INTERVAL_S
 
 
 class HealthWriter:
@@ -31,7 +34,7 @@ class HealthWriter:
 
     async def _run(self) -> None:
         while True:
-            await asyncio.sleep(time_to_tick(TOUCH_INTERVAL_S))
+            await asyncio.sleep(time_to_tick(_INTERVAL_S))
             self._update()
 
     def _update(self) -> None:

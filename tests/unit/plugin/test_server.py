@@ -16,6 +16,7 @@ import pytest
 
 from weave_cli.base.errors import HostError, RouterError, UsageError
 from weave_cli.engine.container_values import MAC_OPTION
+from weave_cli.plugin import server as server_module
 from weave_cli.plugin.listener import DriverSocket
 from weave_cli.plugin.protocol import BadRequestError
 from weave_cli.plugin.server import DriverServer
@@ -240,7 +241,7 @@ async def test_stop_serves_a_connection_whose_call_comes_later(tmp_path: Path, i
         reader, writer = await asyncio.open_unix_connection(sock=client)
         await asyncio.sleep(0.05)
         writer.write(docker_request("/A.Echo"))
-        assert (await reader.read()).startswith(b"HTTP/1.1 200 ")
+        assert (await reader.read()).startswith(b"HTTP/1.1 200 OK\r\n")
         writer.close()
         await stopping
 
@@ -290,7 +291,7 @@ async def test_stop_completes_calls_even_if_docker_has_disconnected(tmp_path: Pa
 
 
 async def test_stop_cancels_a_call_that_hangs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("weave_cli.plugin.server._DRAIN_LIMIT_S", 0.05)
+    monkeypatch.setattr(server_module, "_DRAIN_LIMIT_S", 0.05)
     started = asyncio.Event()
 
     async def hang(body: Mapping[str, Any]) -> dict[str, Any]:

@@ -49,7 +49,7 @@ async def wait_for_field(request, key, expected):
 def path(tmp_path, monkeypatch):
     """The plugin's health file."""
     monkeypatch.setenv(HOST_ROOT, str(tmp_path))
-    monkeypatch.setattr(health_writer, "TOUCH_INTERVAL_S", 0.01)
+    monkeypatch.setattr(health_writer, "_INTERVAL_S", 0.01)
     monkeypatch.setattr(clients, "_REGISTRATION_S", 0)
     (tmp_path / ROUTER_DIRECTORY[1:]).mkdir(parents=True)
     return health_file("plugin", HTTP_ADDRESS, tmp_path)
