@@ -189,3 +189,13 @@ def test_the_page_gets_a_decision_as_prose_and_code() -> None:
     remedy, decision = gone["fix"].splitlines()
     assert remedy == "# Start it again."
     assert decision.startswith("# Removing a host") and "weave rmpeer" in decision
+
+
+def test_a_rule_that_fails_hides_no_other_finding_and_is_not_ok() -> None:
+    report = absent_host_report()
+    report["Exposures"] = [_EXPOSURE]
+    before = {finding.code for finding in reach_verdict(report, []).findings}
+    report["OverlappingNetworks"] = [{}]
+    health = reach_verdict(report, [])
+    assert {finding.code for finding in health.findings} == before | {"daemons.seen"}
+    assert any("cannot check a part of the router's report" in problem for problem in health.problems)
