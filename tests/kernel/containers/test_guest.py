@@ -91,6 +91,31 @@ def test_without_dns_is_stored_with_the_interface_for_the_addresses_of_that_atta
     assert read_named() == [OTHER.address]
 
 
+def test_address_that_the_container_adds_itself_gets_no_name(container: Container) -> None:
+    port = f"vethwepl{container.pid}"
+
+    def read_named(*cidrs: Cidr) -> list[int]:
+        return container.from_host(lambda: list_named(port, [cidr.address for cidr in cidrs]))
+
+    container.attach(ONE)
+    command = ["ip", "netns", "exec", container.namespace, "cat"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as sidecar:
+        assert sidecar.stdin and sidecar.stdout
+        sidecar.stdin.write(b"\n")
+        sidecar.stdin.flush()
+        sidecar.stdout.readline()  # it has entered the namespace
+        container.from_host(
+            lambda: attach_guest(sidecar.pid, [OTHER], wants_multicast_route=False, wants_dns=True)
+        )
+    container.run(f"ip address add {TWO} dev ethwe")
+    assert read_named(ONE, TWO, OTHER) == [ONE.address, OTHER.address]
+    many = [parse_cidr(f"10.200.200.{number}/24") for number in range(100, 120)]
+    container.attach(*many)
+    assert len(read_named(*many)) == len(many), "the alias has no room for all of them"
+    container.host.run(f"ip link set {port} alias ''")
+    assert read_named(ONE) == [ONE.address]
+
+
 def test_missing_bindings_are_recorded_only_if_the_kernel_lists_no_addresses(
     container: Container, monkeypatch: pytest.MonkeyPatch
 ) -> None:

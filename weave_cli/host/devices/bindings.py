@@ -28,6 +28,7 @@ from weave_cli.host.netlink.links import (
 )
 from weave_cli.host.netlink.netlink_socket import open_socket, read_index, split_messages
 from weave_cli.net.addresses import format_address, parse_any_address
+from weave_cli.net.ipv6 import find_ipv4
 from weave_cli.net.networks import BRIDGE_PREFIX, EXPOSURE_PREFIX, Network, find_network
 
 _ALIAS_PREFIX: Final = "weave:"
@@ -66,6 +67,13 @@ def list_bound_addresses(port: str) -> list[int]:
         if link := find_link(port):
             return parse_alias(link.alias)[1]
     return []
+
+
+def select_bound(alias: str, addresses: Iterable[int]) -> list[int]:
+    """Omit the addresses that a container has added itself, unless the port's alias may be incomplete."""
+    bound = parse_alias(alias)[1]
+    is_complete = bound and len(f"{alias} 255.255.255.255") <= _MAX_ALIAS_LENGTH
+    return [each for each in addresses if not is_complete or (find_ipv4(each) or each) in bound]
 
 
 def list_bindings(indices: Iterable[int] | None = None) -> set[Binding]:

@@ -32,6 +32,7 @@ from weave_cli.host.netlink.links import (
     add_address,
     dump_links,
     find_link,
+    find_link_by_index,
     find_peer_link,
     get_link,
     kernel_errors,
@@ -211,9 +212,18 @@ def _announce(cidrs: Sequence[Cidr]) -> None:
 def _record_bindings(pid: int) -> None:
     """Let the router repeat the announcements."""
     for interface in read_interfaces(pid):
-        if interface.name == GUEST_LINK:
+        if interface.name == GUEST_LINK and (port := _find_port(pid)):
             addresses = (cidr.address for cidr in (*interface.addresses, *interface.addresses6))
-            record_bindings(f"{HOST_LINK_PREFIX}{pid}", interface.mac, addresses)
+            record_bindings(port.name, interface.mac, addresses)
+
+
+def _find_port(pid: int) -> Link | None:
+    """Return the host end of `ethwe`. In a shared namespace, it is named after the first attached process."""
+    if port := find_link(f"{HOST_LINK_PREFIX}{pid}"):
+        return port
+    guest = call_in_namespace(pid, lambda: find_link(GUEST_LINK))
+    port = find_link_by_index(guest.peer) if guest and guest.peer else None
+    return port if port and port.name.startswith(HOST_LINK_PREFIX) else None
 
 
 def _wait_for_carrier(name: str) -> None:

@@ -11,6 +11,7 @@ from contextlib import suppress
 from typing import Final
 
 from weave_cli.base.errors import HostError, UsageError
+from weave_cli.host.devices.bindings import select_bound
 from weave_cli.host.netlink.links import Link, find_link, find_peer_link, list_addresses, set_link
 from weave_cli.net.addresses import format_address, parse_any_address
 from weave_cli.net.ipv6 import find_ipv4
@@ -33,10 +34,15 @@ def mark_named(guest: Link, added: Collection[int], *, wants_dns: bool) -> None:
 
 
 def list_named(port: str, addresses: Iterable[int]) -> list[int]:
-    """Return those of a container's attached addresses that get names. port: the host end."""
+    """Return those of the interface's addresses that get names. port: the host end.
+
+    One that the container has added itself gets none, because it may move to another container unnoticed.
+    """
     guest = None
     with suppress(HostError):
-        guest = (link := find_link(port)) and find_peer_link(link)
+        if link := find_link(port):
+            addresses = select_bound(link.alias, addresses)
+            guest = find_peer_link(link)
     return select_named(addresses, parse_guest_alias(guest.alias) if guest else None)
 
 
