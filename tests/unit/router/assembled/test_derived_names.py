@@ -29,6 +29,19 @@ async def test_other_hosts_get_the_valid_names_as_entries_and_not_in_the_record(
     assert not host.list_names()
 
 
+async def test_names_are_shared_once_their_address_is_no_longer_local(mesh):
+    host, other = await mesh.launch(2)
+    await put(host, "web", "www", LocalSubnet="10.32.0.0/24")
+    await put(host, "web", "www")
+    assert host.list_names() == other.list_names() == {"web", "www"}
+
+
+async def test_a_hostname_may_be_the_domain_itself(mesh):
+    (host,) = await mesh.launch(1)
+    await put(host, "web", Hostname="weave.local.")
+    assert await host.resolve("weave.local") == ("NOERROR", [_ADDRESS])
+
+
 async def test_a_record_that_states_no_names_changes_none(mesh):
     (host,) = await mesh.launch(1)
     await host.call("PUT", f"/name/c1/{_ADDRESS}", fqdn="given.weave.local")
