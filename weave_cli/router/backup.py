@@ -60,6 +60,8 @@ class Backup:
         self._timer = Timer("backup", self._copy_all)
         self._copied_at: deque[float] = deque(maxlen=_MAX_COPIES)
         self._versions: dict[str, tuple[int, ...] | None] = {}
+        #: The versions of the copies as we left them.
+        self._copy_versions: dict[Path, tuple[int, ...] | None] = {}
         self._copied_commits: int | None = None
         self._seen_changes = 0
         self._errors: dict[str, str] = {}
@@ -90,11 +92,13 @@ class Backup:
         return None
 
     def _is_outdated(self) -> bool:
-        """Containers that start and stop change nothing in the backup. They only reveal a lost copy."""
+        """Containers that start and stop change nothing in the backup. They only reveal a damaged copy."""
         if self._copied_commits != self._store.lasting_commits:
             return True
         seen, self._seen_changes = self._seen_changes, self._store.count_changes()
-        return seen != self._seen_changes and _read_version(self._directory / DATABASE_FILE) is None
+        return seen != self._seen_changes and any(
+            _read_version(copy) != version for copy, version in self._copy_versions.items()
+        )
 
     def _copy_all(self) -> None:
         self._copied_commits = self._store.lasting_commits
@@ -117,6 +121,7 @@ class Backup:
                     copy.unlink(missing_ok=True)
             elif content != _read(copy):
                 replace_file(copy, content, mode=0o600)
+            self._copy_versions[copy] = _read_version(copy)
             self._errors.pop(name, None)
         except (OSError, StoreError) as error:
             if name in _URGENT_FILES:  # an outdated copy would bring back revoked hosts or granted addresses

@@ -64,7 +64,7 @@ async def test_a_busy_host_copies_its_database_rarely_but_within_minutes(mesh, m
     assert len((await host.call("GET", "/ip"))["owned"]) >= 200
 
 
-async def test_containers_cause_no_copy_unless_the_backup_is_lost(mesh, monkeypatch):
+async def test_containers_cause_no_copy(mesh, monkeypatch):
     (host,) = await mesh.launch(1)
     await asyncio.sleep(300)
     export = Mock(wraps=host.router._context.store.export)
@@ -76,10 +76,18 @@ async def test_containers_cause_no_copy_unless_the_backup_is_lost(mesh, monkeypa
         await host.call("DELETE", "/ip/attached")
         await asyncio.sleep(5)
     assert not export.called
-    (host.directory / "settings/weave.db").unlink()
-    await host.allocate("_")
-    await asyncio.sleep(5)
-    assert (host.directory / "settings/weave.db").exists()
+
+
+@pytest.mark.parametrize("name", ["weave.db", "members.json", "share.json"])
+async def test_the_start_of_a_container_repairs_a_lost_or_overwritten_copy(mesh, name):
+    (host,) = await mesh.launch(1, is_encrypted=True)
+    await asyncio.sleep(300)
+    copy = host.directory / "settings" / name
+    for damage in (copy.unlink, lambda: copy.write_text("old")):
+        damage()
+        await host.allocate("_")
+        await asyncio.sleep(5)
+        assert copy.read_bytes() != b"old"
 
 
 async def test_an_address_that_a_script_releases_after_a_restart_leaves_the_backup(mesh):
