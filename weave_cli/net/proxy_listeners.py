@@ -9,6 +9,7 @@ from typing import Final
 from weave_cli.base.errors import UsageError
 from weave_cli.base.escaping import is_plain_word
 from weave_cli.base.host_port import WILDCARDS, host_of, join_host_port, parse_listener, split_host_port
+from weave_cli.net.addresses import is_loopback
 
 ANY_ADDRESS: Final = "0.0.0.0"
 
@@ -26,6 +27,11 @@ class ListenAddress:
     def is_plain(self) -> bool:
         """Whether `weave env` and `weave config` can pass it through a shell."""
         return is_plain_word(str(self).replace("[", "").replace("]", ""))
+
+    @property
+    def is_exposed(self) -> bool:
+        """Whether other hosts may reach it."""
+        return self.path is None and not is_loopback(self.address)
 
     def covers(self, other: ListenAddress) -> bool:
         """Whether every client of `other` also reaches this address."""

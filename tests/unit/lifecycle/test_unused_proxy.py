@@ -10,11 +10,14 @@ from click.testing import CliRunner
 from weave_cli.base.constants import PROXY_SOCKET
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import WeaveError
+from weave_cli.base.host_files import on_host
 from weave_cli.cli.framework import location, remote
 from weave_cli.cli.framework.location import Needs
 from weave_cli.cli.launch import actions, proxy_commands
 from weave_cli.deploy import proxy_beacon
 from weave_cli.deploy.config.host_config import read_config
+from weave_cli.lifecycle.checks import dockerd_config
+from weave_cli.lifecycle.checks.dockerd_config import DockerdConfig
 
 _ADDRESS = f"unix://{PROXY_SOCKET}"
 _WITHOUT = {"router", "plugin"}
@@ -73,6 +76,25 @@ def test_the_first_use_starts_the_proxy_which_then_stays(machine, run_env):
     assert run_env().startswith(f"export DOCKER_HOST={_ADDRESS} ")
     assert "Started the proxy" in machine.notices
     check_stays(machine, _ALL)
+
+
+@pytest.mark.parametrize(
+    ("address", "verifies", "warns"),
+    [("0.0.0.0", False, True), ("0.0.0.0", True, False), ("127.0.0.1", False, False)],
+)
+def test_a_first_use_from_another_machine_says_which_port_it_opens(
+    machine, run_env, monkeypatch, address, verifies, warns
+):
+    machine.launch(encrypt=True)
+    on_host("/tls.pem").write_text("any")
+    files = dict.fromkeys(("tlscacert", "tlscert", "tlskey"), "/tls.pem")
+    docker = DockerdConfig(has_tls=verifies, verifies=verifies, files=files, addresses=(address,))
+    monkeypatch.setattr(dockerd_config, "find_server", lambda _: object())
+    monkeypatch.setattr(dockerd_config, "derive_config", lambda _: docker)
+    machine.variables["DOCKER_CLIENT_HOST"] = "ssh://admin@host1"
+    run_env()
+    assert f"Started the proxy at tcp://{address}:12375" in machine.notices
+    assert ("has root access" in machine.notices) is warns
 
 
 def test_a_host_that_becomes_a_member_keeps_its_proxy(machine):

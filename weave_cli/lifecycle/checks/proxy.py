@@ -57,7 +57,7 @@ def resolve_proxy(client: Docker, values: Values, settings: Settings, reporter: 
 
 def _warn_if_open(listeners: Sequence[ListenAddress], reporter: Reporter) -> None:
     """Warn about --tls without a CA, which may be intended. 0.11.0 stored the same after dropping a CA."""
-    if exposed := [each for each in listeners if each.path is None and not is_loopback(each.address)]:
+    if exposed := [each for each in listeners if each.is_exposed]:
         reporter.notice(
             "WARNING: the proxy has --tls but no CA, so any client that can reach"
             f" {' or '.join(map(str, exposed))} has root access to this host.\n"

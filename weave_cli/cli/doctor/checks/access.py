@@ -87,7 +87,7 @@ def _check_proxy(command: Sequence[str], stored_listeners: Sequence[str]) -> Fin
     for text in list_option_values(command, "-H"):
         with suppress(UsageError):
             listener = parse_listen_address(text)
-            if listener.path is None and not is_loopback(listener.address):
+            if listener.is_exposed:
                 exposed.append(listener)
     if not exposed or list(list_option_values(command, "--tlscacert")):
         return ok(code, "the proxy accepts only local clients and clients with a certificate")
