@@ -79,11 +79,11 @@ def test_the_first_use_starts_the_proxy_which_then_stays(machine, run_env):
 
 
 @pytest.mark.parametrize(
-    ("address", "verifies", "warns"),
-    [("0.0.0.0", False, True), ("0.0.0.0", True, False), ("127.0.0.1", False, False)],
+    ("address", "verifies", "starts"),
+    [("0.0.0.0", False, False), ("0.0.0.0", True, True), ("127.0.0.1", False, True)],
 )
-def test_a_first_use_from_another_machine_says_which_port_it_opens(
-    machine, run_env, monkeypatch, address, verifies, warns
+def test_a_first_use_from_another_machine_opens_no_port_to_strangers(
+    machine, run_env, monkeypatch, address, verifies, starts
 ):
     machine.launch(encrypt=True)
     on_host("/tls.pem").write_text("any")
@@ -93,8 +93,8 @@ def test_a_first_use_from_another_machine_says_which_port_it_opens(
     monkeypatch.setattr(dockerd_config, "derive_config", lambda _: docker)
     machine.variables["DOCKER_CLIENT_HOST"] = "ssh://admin@host1"
     run_env()
-    assert f"Started the proxy at tcp://{address}:12375" in machine.notices
-    assert ("has root access" in machine.notices) is warns
+    assert (f"Started the proxy at tcp://{address}:12375" in machine.notices) is starts
+    assert read_config().has_unused_proxy is not starts
 
 
 def test_a_host_that_becomes_a_member_keeps_its_proxy(machine):
