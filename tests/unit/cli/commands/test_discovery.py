@@ -8,11 +8,12 @@ import pytest
 from tests.advice import decided
 from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.reporter import FakeReporter
+from weave_cli.base.errors import RouterError
 from weave_cli.base.settings import read_settings
 from weave_cli.cli import root
 from weave_cli.cli.commands import discovery_actions
 from weave_cli.cli.doctor.checks.discovery import check_mounts
-from weave_cli.cli.doctor.checks.withheld_labels import check_withheld_labels, describe_refusal
+from weave_cli.cli.doctor.checks.withheld_labels import describe_refusal
 from weave_cli.router_api.container_calls import list_discovery
 from weave_cli.router_api.discovery import DEFAULT_PREFIXES
 from weave_cli.router_api.responses import Response
@@ -23,6 +24,7 @@ def served(api, heard_signals, monkeypatch):
     """The status of the network `weave`, which a router has stored and changes on request."""
     status = {
         "network": "weave",
+        "networkId": "name:weave",
         "directory": "/var/lib/weave-discovery/weave",
         "labelPrefixes": list(DEFAULT_PREFIXES),
         "listening": True,
@@ -33,6 +35,10 @@ def served(api, heard_signals, monkeypatch):
         "realNames": False,
         "stoppedHosts": [],
         "conflicts": [],
+        "withheldLabels": [],
+        "usedLabels": [],
+        "olderHosts": [],
+        "refusedPrefixes": [],
     }
     enable = discovery_actions.enable_discovery
 
@@ -88,10 +94,10 @@ def test_the_list_needs_no_access_to_docker(served, capsys):
     assert served["directory"] in out and not err
 
 
-def test_status_and_doctor_read_the_list_of_the_last_release(served):
-    assert "usedLabels" not in served
-    networks = list_discovery().read(Response(200, json.dumps([served])))
-    assert networks and not list(check_withheld_labels(FakeEngine().client, networks))
+def test_the_list_of_an_outdated_router_says_to_relaunch(served):
+    del served["refusedPrefixes"]
+    with pytest.raises(RouterError, match="weave relaunch"):
+        list_discovery().read(Response(200, json.dumps([served])))
 
 
 @pytest.fixture
