@@ -62,5 +62,5 @@ def check(data: bytes) -> None:
     own = hosts[us] = _OWN._replace(cut_offs=tuple(list_new_cut_offs(us, _OWN, hosts, lambda *_: True)))
     assert parse_host(Json(format_host(own))) == own
     rows = {peer: format_host(host) for peer, host in hosts.items()}
-    report: Any = {"Router": {"Peers": []}, "Placements": rows}
+    report: Any = {"Router": {"Name": us, "Peers": []}, "Placements": rows}
     assert all(problem.message.isprintable() for problem in list_placement_problems(report))

@@ -115,7 +115,7 @@ def test_containers_have_only_listed_capabilities() -> None:
     plugin = _plugin(make_launch_options())
     expected = ("NET_ADMIN", "NET_RAW", "NET_BIND_SERVICE", "SETUID", "SETGID", "KILL")
     assert _router(make_launch_options()).capabilities == expected
-    assert plugin.capabilities == ("NET_ADMIN", "NET_RAW", "DAC_OVERRIDE")
+    assert plugin.capabilities == ("NET_ADMIN", "NET_RAW", "DAC_OVERRIDE", "SYS_ADMIN", "SYS_PTRACE")
     assert (_router(make_launch_options()).devices, plugin.devices) == (("/dev/net/tun",), ())
 
 

@@ -188,10 +188,10 @@ class Host(assembled_routers.Host):
     async def list_networks(self):
         return {row["name"]: row for row in await self.call("GET", "/network")}
 
-    async def register_proxy(self):
+    async def register_daemon(self, path):
         """Return the connection, which the caller closes."""
         _, writer = await asyncio.open_connection(*parse_host_port(self.api))
-        writer.write(b"PUT /daemon/proxy HTTP/1.0\r\n\r\n")
+        writer.write(f"PUT /daemon/{path} HTTP/1.0\r\n\r\n".encode())
         await settle()
         return closing(writer)
 

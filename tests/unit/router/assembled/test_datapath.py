@@ -56,7 +56,7 @@ async def test_hosts_agree_on_the_lowest_mtu_and_keep_it_while_its_owner_is_abse
     await eventually(lambda: read_mtu(host) == _MTU)
 
 
-async def test_mtu_of_running_containers_is_lowered_only_with_a_proxy(mesh):
+async def test_mtu_of_running_containers_is_lowered_only_with_a_plugin_that_keeps_it(mesh):
     (host,) = await mesh.launch(1)
     (narrow,) = mesh.add_hosts(1)
     host.kernel.container_mtu = _MTU
@@ -64,7 +64,10 @@ async def test_mtu_of_running_containers_is_lowered_only_with_a_proxy(mesh):
     await narrow.start(host.address)
     await eventually(lambda: host.report()["Router"]["Mtu"]["Kept"] == _MTU)
     assert read_mtu(host) == _MTU
-    with await host.register_proxy():
+    with await host.register_daemon("proxy"), await host.register_daemon("plugin?keeps-mtus=false"):
+        await asyncio.sleep(10)
+        assert read_mtu(host) == _MTU
+    with await host.register_daemon("plugin?keeps-mtus=true"):
         await eventually(lambda: read_mtu(host) == _MTU - 100)
 
 
