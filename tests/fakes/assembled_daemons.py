@@ -26,12 +26,21 @@ from tests.fakes.docker_server import DockerServer
 from tests.fakes.virtual_time import VirtualTimeLoop
 from weave_cli.base.control_socket import ROUTER_DIRECTORY, control_socket
 from weave_cli.base.settings import HOST_ROOT
+from weave_cli.engine.restarts import saved_state
+from weave_cli.host.system import firewall_lock, host_names
 from weave_cli.host.system.host_names import publish_copies
+from weave_cli.local import host_dns
 from weave_cli.net.addresses import format_address
 from weave_cli.net.networks import derive_isolated_network
+from weave_cli.plugin import listener, shutdown, wiring
+from weave_cli.plugin import options as plugin_options
 from weave_cli.plugin import program as plugin_program
+from weave_cli.plugin.failed_starts import failure_times
+from weave_cli.plugin.ipam import last_address
 from weave_cli.proxy import program as proxy_program
+from weave_cli.proxy.rewriting import attacher
 from weave_cli.proxy.wrapper import install_wrapper
+from weave_cli.router.datapath import isolated_networks
 from weave_cli.router_api import endpoints, network_calls
 from weave_cli.router_api.aio import AsyncRouterClient
 from weave_cli.router_api.shared_networks import NetworkRequest
@@ -218,27 +227,26 @@ class DockerHost:
         monkeypatch.setenv("DOCKER_HOST", f"unix://{self.server.api.path}")
         monkeypatch.setenv("WEAVE_HTTP_ADDR", self.http_address)
         resolved = SimpleNamespace(is_registered=self.resolved.__contains__, register=self.resolved.add)
-        networks = "router.datapath.isolated_networks.IsolatedNetworkManager"
-        for target, replacement in {
-            "local.host_dns.open_resolved": lambda _: nullcontext(resolved),
-            "host.system.firewall_lock.HOST_FILES": root,
-            "host.system.host_names.publish_copies": partial(publish_copies, root, root / "state/host"),
-            "plugin.listener._OWN_DIRECTORIES": str(root / "run/weave-plugin-alone"),
-            "plugin.options.PLUGIN_SOCKET_DIRECTORY": str(self.engine.plugin_directory),
-            "plugin.program.HOST_FILES": root,
-            "plugin.wiring.HOST_FILES": root,
-            "plugin.failed_starts.failure_times.HOST_FILES": root,
-            "engine.restarts.saved_state.HOST_FILES": root,
-            "plugin.failed_starts.failure_times.read_docker_ages": lambda _: [3600.0],
-            "plugin.shutdown.read_docker_ages": lambda _: [3600.0] if self.has_docker_process else [],
+        for (owner, name), replacement in {
+            (host_dns, "open_resolved"): lambda _: nullcontext(resolved),
+            (firewall_lock, "HOST_FILES"): root,
+            (host_names, "publish_copies"): partial(publish_copies, root, root / "state/host"),
+            (listener, "_OWN_DIRECTORIES"): str(root / "run/weave-plugin-alone"),
+            (plugin_options, "PLUGIN_SOCKET_DIRECTORY"): str(self.engine.plugin_directory),
+            (plugin_program, "HOST_FILES"): root,
+            (wiring, "HOST_FILES"): root,
+            (failure_times, "HOST_FILES"): root,
+            (saved_state, "HOST_FILES"): root,
+            (failure_times, "read_docker_ages"): lambda _: [3600.0],
+            (shutdown, "read_docker_ages"): lambda _: [3600.0] if self.has_docker_process else [],
             # It measures how long Docker takes to respond, in real time.
-            "plugin.ipam.last_address.StartGuesser._find_locked": self._find_locked,
-            "proxy.program.install_wrapper": partial(install_wrapper, root / "wait"),
-            "proxy.rewriting.attacher.os": SimpleNamespace(kill=self._kill_process),
-            f"{networks}.ensure": self._ensure_isolated_network,
-            f"{networks}.drop": self._drop_isolated_network,
+            (last_address.StartGuesser, "_find_locked"): self._find_locked,
+            (proxy_program, "install_wrapper"): partial(install_wrapper, root / "wait"),
+            (attacher, "os"): SimpleNamespace(kill=self._kill_process),
+            (isolated_networks.IsolatedNetworkManager, "ensure"): self._ensure_isolated_network,
+            (isolated_networks.IsolatedNetworkManager, "drop"): self._drop_isolated_network,
         }.items():
-            monkeypatch.setattr(f"weave_cli.{target}", replacement)
+            monkeypatch.setattr(owner, name, replacement)
 
     async def _find_locked(self, container_ids, limit_s):
         locked = set()

@@ -25,6 +25,7 @@ from weave_cli.host.devices.guest import is_entrypoint_released, release_entrypo
 from weave_cli.net.addresses import parse_cidr
 from weave_cli.proxy.http.exchange import Request, RequestRejectedError, parse_target
 from weave_cli.proxy.http.http1 import Headers
+from weave_cli.proxy.rewriting import attacher as attacher_module
 from weave_cli.proxy.rewriting.attacher import Attacher, AttachError
 from weave_cli.proxy.rewriting.exchanges import Exec
 from weave_cli.proxy.rewriting.proxied import read_proxied
@@ -87,8 +88,8 @@ async def _running_attacher(
     waiting: WaitingContainer, *, has_router: bool = True, options: RewritingOptions | None = None
 ) -> AsyncIterator[tuple[Attacher, FakeRouterApi]]:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("weave_cli.proxy.rewriting.attacher._ADDRESS_TIMEOUT_S", 0.3)
-        patch.setattr("weave_cli.proxy.rewriting.attacher._ADDRESS_CHECK_S", 0.1)
+        patch.setattr(attacher_module, "_ADDRESS_TIMEOUT_S", 0.3)
+        patch.setattr(attacher_module, "_ADDRESS_CHECK_S", 0.1)
         async with running_router() as router:
             address = router.address
             if not has_router:
@@ -217,7 +218,7 @@ async def test_attach_in_progress_keeps_its_address_at_shutdown(
         started.set()
         may_finish.wait(30)
 
-    monkeypatch.setattr("weave_cli.proxy.rewriting.attacher.attach_blocking", attach_slowly)
+    monkeypatch.setattr(attacher_module, "attach_blocking", attach_slowly)
 
     async with _running_attacher(waiting) as (attacher, router):
         attacher.on_start(_ID)

@@ -19,6 +19,7 @@ from weave_cli.base.host_files import on_host
 from weave_cli.base.peer_names import PeerName
 from weave_cli.base.settings import HOST_ROOT
 from weave_cli.deploy.config.host_config import config_path
+from weave_cli.host.system import identity
 from weave_cli.net.addresses import parse_any_address, parse_cidr
 from weave_cli.net.network_definition import Definition
 from weave_cli.net.roles import Role
@@ -79,7 +80,7 @@ def empty_host(root: Path) -> Iterator[None]:
     (root / "boot_id").write_text(BOOT_ID)
     with (
         patch.dict(os.environ, {HOST_ROOT: str(root)}),
-        patch("weave_cli.host.system.identity._BOOT_ID", root / "boot_id"),
+        patch.object(identity, "_BOOT_ID", root / "boot_id"),
     ):
         config_path().mkdir(parents=True)
         yield

@@ -17,20 +17,24 @@ from weave_cli.base.errors import StoreError, UsageError
 from weave_cli.base.secret_files import MEMBERS_FILE, NETWORK_FILE, read_secret_file, write_secret_file
 from weave_cli.base.settings import read_settings
 from weave_cli.cli.members.tokens import add_token
+from weave_cli.deploy import own_containers
+from weave_cli.deploy.config import lost_options
 from weave_cli.deploy.config.host_config import write_config
 from weave_cli.deploy.config.launch_options import LaunchOptions
 from weave_cli.deploy.config.lost_options import find_config
 from weave_cli.deploy.systemd import services
 from weave_cli.lifecycle.goals import apply_options
+from weave_cli.lifecycle.membership import enrolment as enrolment_module
+from weave_cli.lifecycle.membership import join_client
 from weave_cli.lifecycle.membership.enrolment import Enrolment
 from weave_cli.router.members.storage import MemberFile
 
 
 @pytest.fixture(autouse=True)
 def without_services(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("weave_cli.deploy.config.lost_options.add_daemons", lambda _, __, stored: stored)
+    monkeypatch.setattr(lost_options, "add_daemons", lambda _, __, stored: stored)
     monkeypatch.setattr(services, "are_installed", lambda: False)
-    monkeypatch.setattr("weave_cli.deploy.own_containers.find_volume", lambda client, _: str(client.state))
+    monkeypatch.setattr(own_containers, "find_volume", lambda client, _: str(client.state))
 
 
 @pytest.fixture
@@ -39,7 +43,7 @@ def inviter(monkeypatch: pytest.MonkeyPatch) -> None:
     client.locate.return_value = client.address
     client.read_options.return_value = {"--port": 6783, "--mtu": 1340}
     client.redeem.return_value = {"password": b"shared".hex(), "secret": "", "records": []}
-    monkeypatch.setattr("weave_cli.lifecycle.membership.enrolment.JoinClient", lambda *_: client)
+    monkeypatch.setattr(enrolment_module, "JoinClient", lambda *_: client)
 
 
 def launch(state, variables=None, **values):
@@ -80,10 +84,8 @@ def test_only_a_member_keeps_its_key_and_records(
     tmp_path: Path, mocker: MockerFixture, is_member: bool
 ) -> None:
     grant = {"options": {}, "password": b"shared".hex(), "secret": "", "records": ["theirs"]}
-    mocker.patch("weave_cli.lifecycle.membership.join_client.JoinClient._ask", return_value=grant)
-    mocker.patch(
-        "weave_cli.lifecycle.membership.join_client.on_host", lambda path: tmp_path / Path(path).name
-    )
+    mocker.patch.object(join_client.JoinClient, "_ask", return_value=grant)
+    mocker.patch.object(join_client, "on_host", lambda path: tmp_path / Path(path).name)
     own = {"key": "ab" * 32, "records": ["ours"], "trusted": [TOKEN.inviter] if is_member else []}
     write_secret_file(tmp_path / MEMBERS_FILE, own)
     launch(tmp_path, token=TOKEN)
