@@ -83,7 +83,8 @@ def _churn(host: LabHost, minutes: float) -> list[Row]:
             host.run(_CHURN)
             count += 1
         kilobytes = int(host.run("ps -o rss= -p $(pgrep -of 'm weave_cli[.]router')"))
-        rows.append(Row(f"the router's memory (RSS) after {count} containers", f"{kilobytes / 1000:.1f} MB"))
+        measure = f"the router's memory (RSS) after {count} containers"
+        rows.append(Row(measure=measure, value=f"{kilobytes / 1000:.1f} MB"))
     return rows
 
 
@@ -97,7 +98,12 @@ def collect(arguments: argparse.Namespace) -> list[Row]:
         for measure in (_measure_idle, _measure_starts, _measure_doctor_and_memory):
             ours, theirs = at_once(partial(measure, new), partial(measure, old))
             rows += [
-                Row(name, f"{value:.0f}", f"{theirs[name]:.0f}", f"{value / theirs[name]:.2f} x")
+                Row(
+                    measure=name,
+                    value=f"{value:.0f}",
+                    baseline=f"{theirs[name]:.0f}",
+                    compared=f"{value / theirs[name]:.2f} x",
+                )
                 for name, value in ours.items()
             ]
         return rows + (_churn(new, arguments.churn_minutes) if arguments.churn_minutes else [])
