@@ -31,6 +31,8 @@ ON_ENGINE := $(if $(ENGINE),--engine $(ENGINE))
 ON_INSTALLED := --engine $(or $(ENGINE),installed)
 IN_PARALLEL := -n $(WORKERS) --dist loadgroup
 SHORT := $(if $(FULL),,--short)
+# The tests of one file may share machines.
+ON_MACHINES := -v --durations=0 -n 2 --dist loadfile $(SHORT) tests/machines
 QUARTER := $(if $(FULL),,--quarter $(SEED))
 STEP_FLAGS := --no-print-directory --keep-going
 # With this variable set, every `weave` command in the tests would recompile its modules.
@@ -131,9 +133,20 @@ pythons: $(INSTALLED) ## run unit and surface tests on Python 3.11 to 3.15; root
 	$(RUN) -m tests.pythons $(ROWS)
 
 .PHONY: machines
-machines: $(INSTALLED) ## test on emulated machines, minutes each; root; select with ROWS=5.10-none
+machines: bytecode ## run each test on virtual machines once; root; FULL=1 for all rows, or select with ROWS=5.10-none
 	@$(PYTHON) tests/lab/needs.py all
-	$(PYTEST) -s tests/machines $(if $(ROWS),-k '$(ROWS)')
+ifeq ($(ROWS),)
+	$(MAKE) $(STEP_FLAGS) user-mode-machines emulated-machines
+else
+	$(PYTEST) -s tests/machines -k '$(ROWS)'
+endif
+
+# A user-mode machine needs a core of its own, so it must not run next to a pair of emulated ones.
+.PHONY: user-mode-machines emulated-machines
+user-mode-machines:
+	$(PYTEST) $(ON_MACHINES) -k legacy
+emulated-machines:
+	$(PYTEST) $(ON_MACHINES) -k 'not legacy'
 
 .PHONY: interop
 interop: $(INSTALLED) needs ## test against the Go router WEAVER=/path/to/weaver; root

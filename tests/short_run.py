@@ -1,4 +1,4 @@
-"""What `make test` and `make night` leave out to finish sooner. With `FULL=1`, they run everything.
+"""What `make test`, `make machines` and `make night` leave out to finish sooner. `FULL=1` runs everything.
 
 A short run has fewer seeds, examples, interruption points and real-host scenarios, but every subject.
 A night has a quarter of the simulations' seeds.
@@ -32,6 +32,17 @@ def shorten(items: Sequence[pytest.Function]) -> list[pytest.Function]:
     return kept
 
 
+def mark_others_full(rows: Sequence[Any], chosen: Any) -> list[Any]:
+    """Return the parameters of a test that a short run has only for `chosen`. A tuple holds several."""
+    assert chosen in rows, f"{chosen} is not one of the rows"
+    return [
+        pytest.param(
+            *(row if isinstance(row, tuple) else (row,)), marks=() if row == chosen else pytest.mark.full
+        )
+        for row in rows
+    ]
+
+
 def take_quarter(items: Sequence[pytest.Function], night: int) -> list[pytest.Function]:
     """Return the tests without a seed, and a quarter of the others. Four nights in a row run every test."""
     # Some simulations choose their kind of scenario by the seed's remainder, so a checksum selects.
@@ -43,7 +54,9 @@ def _has_seed(item: pytest.Function) -> bool:
 
 
 def _is_left_out(item: pytest.Function) -> bool:
-    return any(map(item.get_closest_marker, ("full", "night")))
+    # Among the machines' tests, `night` only keeps a test out of CI.
+    marks = ("full",) if item.get_closest_marker("machines") else ("full", "night")
+    return any(map(item.get_closest_marker, marks))
 
 
 def _identify_without_seed(item: pytest.Function) -> str:

@@ -80,6 +80,7 @@ def check_wireguard(machine: Machine, peer: Machine) -> None:
 
 def check_proxy(machine: Machine, peer: Machine) -> None:
     """The wrapper must hold the command back until the container has its interface."""
+    machine.run("weave config", timeout=_LAUNCH_S)  # a host that has joined starts its proxy only now
     command = "sh -c 'ip link show ethwe && exec sleep 1d'"
     machine.run(f"docker $(weave config) run -d --init --name bar busybox {command}")
     wait_for_ping(machine, "docker exec bar ping -c1 -W5 -s 4000 foo")

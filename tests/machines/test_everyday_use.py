@@ -15,9 +15,12 @@ from tests.lab.harness.hosts import LabHost
 from tests.lab.helpers.checks import until
 from tests.machines.checks import SETTLE_S, Host, find_problems, wait_for_ping
 from tests.machines.machine import Machine
-from tests.machines.matrix import ROWS, WITHOUT_DOCKER_ZONE, Firewall
+from tests.machines.matrix import DEBIAN_12, ROWS, WITHOUT_DOCKER_ZONE, Firewall, Row
 from tests.machines.steps import is_healthy, step
+from tests.short_run import mark_others_full
 
+#: No other test has this firewall.
+_SHORT_ROW: Final = Row(userland=DEBIAN_12, kernel="bullseye", firewall="nftables")
 #: A launch takes a second elsewhere.
 _LAUNCH_S: Final = 600.0
 
@@ -38,7 +41,7 @@ _LIST_LEFTOVERS: Final = (
 
 
 @pytest.mark.timeout(4 * 3600)
-@pytest.mark.parametrize("row", ROWS, ids=str)
+@pytest.mark.parametrize("row", mark_others_full(ROWS, _SHORT_ROW), ids=str)
 def test_everyday_use(machine: Machine, peer: LabHost) -> None:
     hosts: Mapping[str, Host] = {host.name: host for host in (machine, peer)}
     example = demo.example(machine.ip)

@@ -12,6 +12,7 @@ from tests.lab.helpers.checks import assert_refused, until
 from tests.machines.checks import find_problems, wait_for_ping
 from tests.machines.machine import Machine
 from tests.machines.matrix import DEBIAN_12, Row
+from tests.short_run import mark_others_full
 
 _FIREWALLS: Final = (
     Row(userland=DEBIAN_12, kernel="bookworm", firewall="firewalld"),
@@ -28,7 +29,7 @@ def check_connectivity(machine: Machine, peer: LabHost, option: str) -> None:
 
 
 @pytest.mark.timeout(3600)
-@pytest.mark.parametrize("row", _FIREWALLS, ids=str)
+@pytest.mark.parametrize("row", mark_others_full(_FIREWALLS, _FIREWALLS[0]), ids=str)
 def test_doctor_opens_the_firewall_for_ipv6(lab: Lab, machine: Machine, peer: LabHost) -> None:
     lab.set_families(peer, 6)
     machine.run(

@@ -11,6 +11,7 @@ from tests.lab.helpers.checks import until
 from tests.machines.checks import SETTLE_S, wait_for_ping
 from tests.machines.machine import Machine
 from tests.machines.matrix import DEBIAN_12, DEBIAN_UNSTABLE, Row
+from tests.short_run import mark_others_full
 
 _ROWS = (
     Row(userland=DEBIAN_12, kernel="bullseye", firewall="legacy"),
@@ -23,7 +24,7 @@ _COUNT_BUSY_FILTERS = (
 
 
 @pytest.mark.timeout(3600)
-@pytest.mark.parametrize("row", _ROWS, ids=str)
+@pytest.mark.parametrize("row", mark_others_full(_ROWS, _ROWS[0]), ids=str)
 def test_frames_take_the_shortcut_until_a_rule_applies(machine: Machine, peer: LabHost) -> None:
     peer.run("weave launch --proxy=false", timeout=600)
     machine.run(f"modprobe br_netfilter; weave launch --proxy=false {peer.ip}", timeout=600)

@@ -21,6 +21,7 @@ from tests.machines.checks import (
 )
 from tests.machines.machine import booted
 from tests.machines.matrix import DEBIAN_12_RESOLVED, Row
+from tests.short_run import mark_others_full
 
 pytestmark = pytest.mark.timeout(3600)
 
@@ -40,6 +41,8 @@ _CASES = (
     ("relay", "isolated", "ipv4", "on"),
     ("relay", "internal", "ipv6", "off"),
 )
+#: Other tests of a short run have WireGuard, and this case needs no relaunch.
+_SHORT_CASE = ("vxlan", "isolated", "ipv6", "on")
 _WRITE_PASSWORD = "(umask 077; echo wfvAwt7sjWCm4nLk2xq9 >/etc/weave-password)"
 _PASSWORD = "--password-file /etc/weave-password"
 
@@ -64,7 +67,7 @@ def machines(module_lab):
 @pytest.fixture(scope="module")
 def encrypted(machines):
     run_on_all(machines, f"{_WRITE_PASSWORD} && weave relaunch {_PASSWORD}")
-    # Encryption lowers the MTU, and the first large datagram of an older container would be lost.
+    # Encryption lowers the MTU. Until the plugin has adjusted a container, its large datagrams are lost.
     run_on_all(machines, "docker restart " + " ".join(f"on-{network}" for network in _NETWORKS))
 
 
@@ -97,7 +100,7 @@ def test_the_cases_cover_every_pair():
         assert set(zip(first, second, strict=True)) == set(product(first, second))
 
 
-@pytest.mark.parametrize(("path", "network", "family", "br_netfilter"), _CASES)
+@pytest.mark.parametrize(("path", "network", "family", "br_netfilter"), mark_others_full(_CASES, _SHORT_CASE))
 def test_all_traffic_arrives(request, machines, path, network, family, br_netfilter):
     request.getfixturevalue(path)
     set_br_netfilter(machines, br_netfilter == "on")

@@ -15,6 +15,7 @@ import pytest
 from tests.lab.harness.hosts import Lab
 from tests.machines.machine import WITHOUT_DOCKER, Machine
 from tests.machines.matrix import DEBIAN_12, DEBIAN_13, DEBIAN_UNSTABLE, Row
+from tests.short_run import mark_others_full
 
 _HERE: Final = Path(__file__).parent
 _REPOSITORY: Final = _HERE.parents[1]
@@ -24,12 +25,18 @@ _FILES: Final = (
     _REPOSITORY / "tests/kernel/harness/forged_frames.py",
     *sorted((_HERE / "wireguard").glob("*.py")),
 )
-_ROWS: Final = (
-    Row(userland=DEBIAN_12, kernel="bullseye", firewall="none"),
-    Row(userland=DEBIAN_12, kernel="bookworm", firewall="none"),
-    Row(userland=DEBIAN_13, kernel="trixie", firewall="none"),
-    Row(userland=DEBIAN_UNSTABLE, kernel="sid", firewall="none"),
-)
+_OLDEST: Final = Row(userland=DEBIAN_12, kernel="bullseye", firewall="none")
+_USUAL: Final = Row(userland=DEBIAN_12, kernel="bookworm", firewall="none")
+_NEWEST: Final = Row(userland=DEBIAN_UNSTABLE, kernel="sid", firewall="none")
+_ROWS: Final = (_OLDEST, _USUAL, Row(userland=DEBIAN_13, kernel="trixie", firewall="none"), _NEWEST)
+_SHORTCUT_ROWS: Final = (_OLDEST, Row(userland=DEBIAN_12, kernel="sid", firewall="none"))
+#: The scenarios that share a machine, and their row in a short run.
+_GROUPS: Final = {
+    "ipv4": (("switching", "guards", "reconnecting"), _OLDEST),
+    "ipv6": (("families",), _NEWEST),
+    "revoke4": (("revoking",), _USUAL),
+    "revoke6": (("revoking ipv6",), _OLDEST),
+}
 
 
 @pytest.fixture
@@ -40,31 +47,29 @@ def machine(row: Row, lab: Lab) -> Iterator[Machine]:
 
 
 @pytest.mark.timeout(4 * 3600)
-@pytest.mark.parametrize("row", _ROWS, ids=str)
 @pytest.mark.parametrize(
-    "scenarios",
-    [("switching", "guards", "reconnecting"), ("families",), ("revoking",), ("revoking ipv6",)],
-    ids=["ipv4", "ipv6", "revoke4", "revoke6"],
+    ("group", "row"),
+    [
+        case
+        for group, (_, short_row) in _GROUPS.items()
+        for case in mark_others_full([(group, row) for row in _ROWS], (group, short_row))
+    ],
+    ids=str,
 )
-def test_wireguard_encrypts_between_hosts_with_a_password(
-    machine: Machine, scenarios: tuple[str, ...]
-) -> None:
+def test_wireguard_encrypts_between_hosts_with_a_password(machine: Machine, group: str) -> None:
+    scenarios, _ = _GROUPS[group]
     for scenario in scenarios:
         _run_scenario(machine, scenario)
 
 
 @pytest.mark.timeout(3600)
-@pytest.mark.parametrize(
-    "row",
-    [Row(userland=DEBIAN_12, kernel=kernel, firewall="none") for kernel in ("bullseye", "sid")],
-    ids=str,
-)
+@pytest.mark.parametrize("row", mark_others_full(_SHORTCUT_ROWS, _SHORTCUT_ROWS[1]), ids=str)
 def test_the_shortcut_leads_into_wireguard(machine: Machine) -> None:
     _run_scenario(machine, "shortcut")
 
 
 @pytest.mark.timeout(3600)
-@pytest.mark.parametrize("row", [Row(userland=DEBIAN_12, kernel="bookworm", firewall="none")], ids=str)
+@pytest.mark.parametrize("row", [_USUAL], ids=str)
 def test_a_stall_and_a_new_address_are_only_delays(machine: Machine) -> None:
     _run_scenario(machine, "stalling")
 
