@@ -1,4 +1,4 @@
-"""Isolation on docker_gwbridge: doctor's notes about it, and the remedies in docs/reference/compose.md."""
+"""Isolation on docker_gwbridge: doctor's notes about it, and the remedies in the reference."""
 
 from __future__ import annotations
 

@@ -47,9 +47,11 @@ class DiscoveryRoutes:
         return json_response(self._discovery.list_subscriptions())
 
     async def list_prefixes(self, _request: web.Request) -> web.Response:
+        """Return the label prefixes that other hosts may choose; null without `--only-networks`."""
         return json_response({"prefixes": self._discovery.shared_prefixes})
 
     async def put_prefixes(self, request: web.Request) -> web.Response:
+        """Replace the shared prefixes with the values of the repeatable parameter `prefix`."""
         self._discovery.share(parse_prefixes(list_values(await read_form(request), "prefix")))
         return web.Response(status=204)
 
