@@ -38,7 +38,9 @@ def test_the_encrypted_setup_directly_follows_the_first_example():
 def test_upgrade_notes_are_few_and_link_to_the_steps_for_the_previous_release():
     changelog = (_ROOT / "CHANGELOG.md").read_text()
     steps = (_ROOT / "docs/reference/earlier-releases.md").read_text()
-    for release, previous in pairwise(changelog.split("\n## [")[1:]):
+    releases = changelog.split("\n## [")[1:]
+    assert "(docs/reference/earlier-releases.md)" in releases[-1]
+    for release, previous in pairwise(releases):
         notes = release.partition("### Upgrade notes\n")[2].partition("\n### ")[0]
         assert len(re.findall(r"^ *- ", notes, re.MULTILINE)) <= _MAX_UPGRADE_NOTES, notes
         version = previous.partition("]")[0]
