@@ -1,4 +1,9 @@
-"""Fixtures of the interop tier: an underlay, and peers of both kinds."""
+"""Fixtures of the interop tier: an underlay, and peers of both kinds.
+
+Each Go router runs in its own PID namespace, where it cannot find and claim the addresses of other
+containers. Version 2.8.1 does not start on a kernel without dummy devices, unless you replace its one
+temporary dummy with a veth.
+"""
 
 from __future__ import annotations
 

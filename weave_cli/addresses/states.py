@@ -13,8 +13,7 @@ Docker's calls can get lost or arrive late, so observations of Docker, kernel an
 transitions. TRANSITIONS lists all that are allowed; any other is a bug.
 
 Invariant: an address that is on an interface is neither granted to another container nor released. The table
-may be out of date, so the kernel is asked before both. See
-docs/internals/docker.md#one-state-machine-for-addresses.
+may be out of date, so the kernel is asked before both. The package's docstring has the other rules.
 """
 
 from __future__ import annotations

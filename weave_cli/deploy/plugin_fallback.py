@@ -2,7 +2,12 @@
 
 Docker looks for the socket `<driver>.sock` and for a spec file of the driver, and retries for 15 s if it
 finds neither. After a crash, it does so for each endpoint before it serves any request. A spec that names a
-missing certificate fails at once, and the error message shows that name (docs/internals/docker.md).
+missing certificate fails at once, and the error message shows that name. The plugin later starts the
+affected containers again (docs/reference/recovery.md#failed-starts).
+
+The spec works only until Docker has reached the plugin once. Docker then remembers the socket, and retries
+each call for 15 s while the plugin is stopped. So each `docker stop` or `docker start` of a container on its
+networks waits, and nothing of ours runs that could prevent it.
 
 The server uses `http.server` instead of aiohttp, because it runs in a synchronous command.
 """

@@ -1,6 +1,16 @@
 """Plans the steps from a host's observed state to a goal. No I/O.
 
-docs/internals/command-line.md#one-planner-changes-a-host explains their order.
+docs/internals/command-line.md#one-planner-changes-a-host gives the reasons for this design. The steps that
+replace the daemons' containers have this order:
+
+1. Build the image, and store the transaction (transaction.py). `weave relaunch` and `install-service` start
+   the recovery job (deploy/helper/recovery_job.py) before they store it.
+2. Create the new containers under temporary names, without a restart policy. The old daemons still run, so a
+   full disk does no harm here.
+3. Stop each old daemon and start the new one. They cannot overlap, because they share ports and a database.
+4. When all are ready, commit: rename the wanted configuration to `config.json`.
+5. Remove the old containers, give the new ones their restart policy and names, and remove the record and the
+   job.
 """
 
 from __future__ import annotations

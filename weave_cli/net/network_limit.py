@@ -1,4 +1,13 @@
-"""What a host with `--only-networks` accepts from other hosts. No I/O."""
+"""What a host with `--only-networks` accepts from other hosts. No I/O.
+
+Three modules enforce the limit:
+
+1. router/datapath/isolated_networks.py creates devices only for the listed networks.
+2. host/devices/uplink_filters.py filters each device that leads to other hosts, before it is brought up.
+3. router/dns/records/limited_resolver.py decides which names other hosts can define.
+
+The plugin and the commands also reject other networks, but only so that they can print the fix.
+"""
 
 from __future__ import annotations
 

@@ -60,6 +60,10 @@ def choose_mac(address: int, last_mac: str, role: Role) -> str:
 
     It ends with two bytes of the IP address. Any other `last_mac` is part of a container's settings, and
     Docker would have sent it if that container were the one starting.
+
+    Docker does not let a plugin replace a MAC address from the settings, so a copy of a running container has
+    the same one. Before Docker 29, a duplicate is also possible if the plugin mistakes a starting container
+    for a recreated one that still has its original IP address. `weave doctor` finds duplicates on all hosts.
     """
     suffix = address.to_bytes(4, "big")[2:]
     if last_mac.endswith(suffix.hex(":")) and role in (Role.NONE, read_role(last_mac)):

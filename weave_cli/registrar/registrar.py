@@ -1,12 +1,15 @@
 """Keeps the router's container records in sync with this host's containers. The router derives the names.
 
-The router does not track containers. Plugin and proxy each run a Registrar, because either may run without
+The router has no access to Docker. Plugin and proxy each run a Registrar, because either may run without
 the other. Both build a container's whole record in the same way, so it does not matter which puts it last.
 
 One queue serializes Docker's events and `resync`, which compares all records after each subscription and each
 time the router returns. Work is delayed briefly so that it does not compete with `docker run` for CPU: a
 container is inspected shortly after its start, and skipped if it has exited by then. The queue does not
 wait for a busy container, whose work follows when it responds.
+
+Attaching puts the first record itself: it must work with neither daemon, and the container's program must be
+able to resolve its name when it starts.
 """
 
 from __future__ import annotations

@@ -1,6 +1,11 @@
 """The `tc` filters between a host and an isolated network on which it is exposed. No I/O.
 
 They, and not the firewall, keep the network isolated, so a flush of the firewall opens nothing.
+
+The firewall marks admitted packets at the end of the `mangle` table. iptables cannot use that table if `nft`
+has created one of the same name, and weave then sets the mark before the operator's `FORWARD` rules instead.
+
+If `br_netfilter` is loaded, the kernel must also have the `raw` table for admitted packets to pass.
 """
 
 from __future__ import annotations

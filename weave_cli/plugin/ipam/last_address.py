@@ -10,6 +10,9 @@ none is chosen: a container gets a new address rather than another container's.
 Probing takes a request per stopped container, which is too slow when the plugin starts hundreds in a row. In
 that case, and if Docker is too busy to respond, a request is attributed to the container that the plugin is
 starting, until one of them turns out to have a different address.
+
+The heuristic does not work at a boot with systemd services, where Docker starts all containers before it
+serves its API.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 
 Nothing is stored. After a restart, the networks are found from their devices; after a reboot there are none
 until containers start. Netlink is called in threads.
+
+The host has no address on the bridges of isolated networks, answers no ARP there, and drops what would be
+routed from or to them. The automatic network has the same kinds of devices. Every host has it, so it is the
+only network on which hosts relay broadcasts, send heartbeats and have addresses on the bridge itself.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 The responder has an allocated address, a DNS name and a TAP device, so the bridge treats it like a container.
 It exists only while a test is running. On request, it also gets a port on a shared network. It has the same
 address there, so that it takes none of that network's.
+
+`weave connectivity test --hosts` starts no containers on other hosts, because that would give peers access to
+Docker. The responder never sends back more than it gets.
 """
 
 from __future__ import annotations

@@ -64,6 +64,7 @@ class Departures:
         loses unused ranges this way crashes (docs/protocol/addresses.md#merging-rings). Also raises if the
         peer is running but cannot connect; find_refusal returns the reason, or an empty string.
 
+        After a power cut, a peer is in the mesh until its connections time out, which takes up to a minute.
         The ranges of an ephemeral peer are gained later, when its voters have agreed.
         """
         peer = self._peers.find_to_remove(name_or_nickname)

@@ -1,4 +1,8 @@
-"""Probes another host's mesh port with connections that carry no data."""
+"""Probes another host's mesh port with connections that carry no data.
+
+Containers keep working without their router, so discovery lists them for 30 s after it has stopped. During
+that time, the probe notices a power-off, except behind NAT.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,10 @@
 """Finds flows by sampling the VXLAN devices, and removes them when the bridge or the firewall changes.
 
 The shortcut needs Linux 5.0 or later, with the modules `cls_u32` and `act_mirred`.
+
+A router that is killed leaves its filters until it starts again. They stay correct unless one of their MAC
+addresses moves, so attaching a container removes them if the router is not running. An address that moves
+between running containers is unreachable for those flows until the router is back.
 """
 
 from __future__ import annotations
