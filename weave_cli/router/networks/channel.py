@@ -6,6 +6,7 @@ because a Go router would deliver them to its only bridge. The channel also carr
 
 from __future__ import annotations
 
+import hashlib
 import logging
 import math
 from collections.abc import Callable, Collection, Iterable, Mapping
@@ -204,6 +205,13 @@ class NetworkChannel(Gossiper):
         if not self._presences and not self._networks:
             return None
         return NetworkUpdate(dict(self._presences), dict(self._networks))
+
+    def make_digest(self, now: float) -> bytes | None:
+        state = self.complete_state(now)
+        return None if state is None else hashlib.sha256(state.encode(now)).digest()
+
+    def knows_digest(self, digest: bytes, now: float) -> bool:
+        return digest == self.make_digest(now)
 
     def _merge(self, data: bytes, now: float, *, is_announced: bool) -> NetworkUpdate | None:
         """Merge a received update; returns the part that was new.

@@ -6,6 +6,7 @@ networks that it cannot apply.
 
 from __future__ import annotations
 
+import hashlib
 import json
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -134,6 +135,17 @@ class HostReports(Gossiper):
     def complete_state(self, now: float) -> ReportUpdate:
         self._on_sync()
         return ReportUpdate(self.current())
+
+    def make_digest(self, now: float) -> bytes:
+        self._on_sync()
+        return self._hash_versions()
+
+    def knows_digest(self, digest: bytes, now: float) -> bool:
+        return digest == self._hash_versions()
+
+    def _hash_versions(self) -> bytes:
+        rows = sorted((name, report.uid, report.version) for name, report in self.current().items())
+        return hashlib.sha256(encode_compact(rows)).digest()
 
     def _announce(self, report: HostReport, now: float) -> None:
         self._reports[self._us] = replace(report, version=next_version(self._to_unix(now), report.version))

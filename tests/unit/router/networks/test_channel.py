@@ -242,3 +242,20 @@ def test_networks_from_the_future_are_ignored(node: Node, caplog: pytest.LogCapt
     # weave 0.2.0 and earlier may have stored such networks.
     channel.restore(tombstones(MAX_NETWORKS, MAX_VERSION / 1000))
     assert channel.has_room("new", NOW)
+
+
+def test_a_digest_is_known_only_if_the_states_are_equal(node: Node) -> None:
+    other = Node()
+    assert node.channel.make_digest(NOW) is None
+    updates = [encode_update(a=(1, {7})), encode_update(b=(1, {8}))]
+    updates += [
+        NetworkUpdate(networks={name: Definition(version=1, subnet=subnet)}).encode(NOW)
+        for name, subnet in (("shop", "10.32.8.0/24"), ("blog", "10.32.9.0/24"))
+    ]
+    for update in updates:
+        node.channel.on_gossip(update, NOW)
+    digest = node.channel.make_digest(NOW)
+    for update in reversed(updates):
+        assert not other.channel.knows_digest(digest, NOW)
+        other.channel.on_gossip(update, NOW)
+    assert other.channel.knows_digest(digest, NOW)

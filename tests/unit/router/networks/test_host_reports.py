@@ -112,3 +112,23 @@ def test_our_report_is_brought_up_to_date_before_a_neighbour_gets_it() -> None:
     reports = HostReports(_US, report(1), lambda _: 20, refresh)
     reports.channel = Mock()
     assert reports.complete_state(_NOW).reports[_US].release == "new"
+
+
+def test_a_digest_is_known_only_if_all_reports_are() -> None:
+    uids = {_US: 10, _THEM: 20}
+    ours = open_channel(uids)
+    theirs = HostReports(_THEM, report(7), uids.get, lambda: None)
+    theirs.channel = Mock()
+    hear(theirs, ours.ours, sender=_US)
+    assert not ours.knows_digest(theirs.make_digest(_NOW), _NOW)
+    hear(ours, theirs.ours)
+    assert ours.knows_digest(theirs.make_digest(_NOW), _NOW)
+    theirs.set_ours(replace(theirs.ours, release="new"), _NOW)
+    assert not ours.knows_digest(theirs.make_digest(_NOW), _NOW)
+
+
+def test_a_round_of_digests_counts_as_a_gossip_round() -> None:
+    on_sync = Mock()
+    reports = HostReports(_US, report(5), {_US: 20}.get, on_sync)
+    assert reports.knows_digest(reports.make_digest(_NOW), _NOW)
+    on_sync.assert_called_once_with()
