@@ -32,10 +32,18 @@ def test_the_index_links_to_every_page() -> None:
     assert set(docs.rglob("*.md")) - linked == set()
 
 
-@pytest.mark.parametrize("page", ["README.md", "docs/guides/https.md"])
-def test_the_snippet_for_https_is_from_the_file_that_a_lab_test_runs(page: str) -> None:
-    (snippet,) = re.findall(r"^```yaml\n(.*?)^```", (ROOT / page).read_text(), re.DOTALL | re.MULTILINE)
-    remaining = iter((ROOT / "docs/examples/https/home/compose.override.yaml").read_text().splitlines())
+@pytest.mark.parametrize(
+    ("page", "index", "example"),
+    [
+        ("README.md", 0, "shop/compose.yaml"),
+        ("README.md", 1, "https/home/compose.override.yaml"),
+        ("docs/tutorial.md", 0, "shop/compose.yaml"),
+        ("docs/guides/https.md", 0, "https/home/compose.override.yaml"),
+    ],
+)
+def test_a_snippet_is_from_a_file_that_a_lab_test_runs(page: str, index: int, example: str) -> None:
+    snippet = re.findall(r"^```yaml\n(.*?)^```", (ROOT / page).read_text(), re.DOTALL | re.MULTILINE)[index]
+    remaining = iter((ROOT / "docs/examples" / example).read_text().splitlines())
     assert [line for line in snippet.splitlines() if line not in remaining] == []
 
 

@@ -1,6 +1,8 @@
-# An ordinary project, for ../../tutorial.md.
+# The project of ../../tutorial.md.
+x-weave-hosts: host1 # for the services that name no host
 services:
   api:
+    x-weave-hosts: [host1, host2]
     image: busybox:1.37
     restart: always
     init: true
@@ -30,6 +32,7 @@ services:
       traefik.http.routers.api.middlewares: retry
       traefik.http.middlewares.retry.retry.attempts: "10"
   db:
+    x-weave-hosts: host2
     image: postgres:15
     restart: always
     environment:
@@ -38,5 +41,21 @@ services:
   cache:
     image: redis:7
     restart: always
+  traefik: # see ../../guides/discovery.md
+    image: traefik:3.7
+    restart: always
+    ports: ["0.0.0.0:8080:80"] # Docker would give each IPv6 visitor a private address
+    volumes: ["/var/lib/weave-discovery/shop:/discovery:ro"]
+    command:
+      - --entrypoints.public.address=:80
+      # A router gets this entry point unless it names another. Only Traefik itself can reach it.
+      - --entrypoints.unpublished.address=127.0.0.1:8000
+      - --entrypoints.unpublished.asdefault=true
+      - --global.checknewversion=false
+      - --providers.docker.endpoint=unix:///discovery/docker.sock
+      - --providers.docker.exposedbydefault=false
+      # By default, Traefik applies changes only every 2 s, and waits 30 s for a connection.
+      - --providers.providersthrottleduration=100ms
+      - --serverstransport.forwardingtimeouts.dialtimeout=1s
 volumes:
   data:

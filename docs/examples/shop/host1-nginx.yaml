@@ -1,5 +1,6 @@
 # The compose.override.yaml of host1 with nginx in place of Traefik. See ../../reference/compose.md.
 services:
+  traefik: !reset null
   web:
     image: nginx
     restart: always

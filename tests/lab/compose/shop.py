@@ -34,18 +34,20 @@ def show(measurement: str) -> None:
 
 
 def prepare_host(host: LabHost) -> None:
-    """Give the host its images, Compose and the files, and make weaveDNS its default."""
+    """Give the host its images, Compose and the shop with a third replica, and make weaveDNS its default."""
     host.run("weave dns-default enable")
     host.restart_engine()
     shop_images.load(host, *IMAGES)
+    host.run("docker tag busybox:1.37 traefik:3.7")
     compose_plugin.install(host)
     shutil.copytree(DOCS / "examples/shop", host.outside("/tmp/shop"))
+    host.run("sed -i 's/host1, host2/&, host3/' /tmp/shop/compose.yaml")
 
 
-def start_services(host: LabHost, services: str, override: str | None = None) -> None:
+def start_services(host: LabHost, override: str | None = None) -> None:
     if override:
         host.run(f"cd /tmp/shop && cp {override} compose.override.yaml")
-    host.run(f"cd /tmp/shop && weave place {services} && docker compose up -d", timeout=180)
+    host.run("cd /tmp/shop && weave place --apply && docker compose up -d", timeout=180)
 
 
 def find_container(host: LabHost, service: str) -> Container:
@@ -55,7 +57,7 @@ def find_container(host: LabHost, service: str) -> Container:
 
 
 def request(host: LabHost) -> dict[str, str]:
-    """Fetch a page through nginx's published port, and return its fields. Fails on an HTTP error."""
+    """Fetch a page through the published port, and return its fields. Fails on an HTTP error."""
     page = host.run("curl -sS --fail-with-body -m 30 http://127.0.0.1:8080/")
     match = re.fullmatch(r"replica=(?P<replica>\w+) db=(?P<db>[\d.]+) visits=(?P<visits>\d+)", page)
     assert match, page

@@ -40,9 +40,9 @@ def test_the_shop_runs_on_three_hosts(lab: Lab, spare_trio: Hosts) -> None:
     launch_joined(hosts)
     host1.run("weave network create shop")
     shop_images.load(host1, "nginx")
-    start_services(host2, "api db")
-    start_services(host3, "api")
-    start_services(host1, "api cache web", "host1-nginx.yaml")
+    start_services(host2)
+    start_services(host3)
+    start_services(host1, "host1-nginx.yaml")
 
     replicas = [find_container(host, "api") for host in hosts]
     db = find_container(host2, "db")

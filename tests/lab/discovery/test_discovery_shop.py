@@ -43,8 +43,8 @@ def test_one_traefik_serves_the_replicas_of_three_hosts(lab: Lab, spare_trio: Ho
     launch_joined(hosts)
     front.run("weave network create shop")
     front.run("weave discovery enable --real-names shop")
-    start_services(hosts[1], "api db")
-    start_services(front, "api cache traefik", "host1.yaml")
+    start_services(hosts[1])
+    start_services(front)
     for command in re.findall(r"^host3\$ (.*)$", _PAGE, re.MULTILINE):
         hosts[2].run(f"cd /tmp/shop && {command}", timeout=180)
     wait_for_spread(front, [find_container(host, "api") for host in hosts])
@@ -64,8 +64,9 @@ def install_traefik(host: LabHost) -> None:
     program = conda_forge.prepare("traefik=3", CACHE / "traefik-3/traefik")
     archive = shop_images.prepare() / "busybox.tar"  # it has the dynamic loader
     host.run(f"docker import --change 'ENTRYPOINT [\"/traefik\"]' {archive} traefik:3.7")
-    override = host.outside("/tmp/shop/host1.yaml")
-    override.write_text(override.read_text().replace("volumes: [", f'volumes: ["{program}:/traefik:ro", '))
+    project = host.outside("/tmp/shop/compose.yaml")
+    mount = '"/var/lib/weave-discovery/'
+    project.write_text(project.read_text().replace(mount, f'"{program}:/traefik:ro", {mount}'))
 
 
 def check_prometheus(hosts: Hosts) -> None:

@@ -1,4 +1,4 @@
-"""A real Traefik with the settings of docs/examples/shop/host1.yaml, and small sites behind it."""
+"""A real Traefik with the settings of docs/examples/shop/compose.yaml, and small sites behind it."""
 
 from __future__ import annotations
 
@@ -12,7 +12,6 @@ from tests.lab.harness import conda_forge
 from tests.lab.harness.hosts import LabHost
 from tests.lab.needs import CACHE
 
-_EXAMPLE: Final = (DOCS / "examples/shop/host1.yaml").read_text()
 _PROJECT: Final = (DOCS / "examples/shop/compose.yaml").read_text()
 RETRY: Final = "=".join(re.findall(r'traefik\.(\S+\.attempts): "(\d+)"', _PROJECT)[0])
 
@@ -27,8 +26,8 @@ def start_traefik(host: LabHost, name: str, sockets: str, options: str, *argumen
     program = conda_forge.prepare("traefik=3", CACHE / "traefik-3/traefik")
     if not host.run("docker images -q busybox:1.37"):
         shop_images.load(host, "busybox:1.37")  # it has the dynamic loader
-    settings = re.findall(r"^ +- (--.*)$", _EXAMPLE, re.MULTILINE)
-    (entry_point,) = re.findall(r"(--entrypoints\.\w+)\.address=:80$", _EXAMPLE, re.MULTILINE)
+    settings = re.findall(r"^ +- (--.*)$", _PROJECT, re.MULTILINE)
+    (entry_point,) = re.findall(r"(--entrypoints\.\w+)\.address=:80$", _PROJECT, re.MULTILINE)
     settings.append(f"{entry_point}.asdefault=true")  # so that the sites need no label for it
     host.run(
         f"docker run -d --name {name} --restart=always -v {program}:/traefik:ro -v {sockets}:/discovery:ro"

@@ -25,12 +25,12 @@ _CONTAINER: Final = "root@container:/#"
 #: Not for lab hosts, which have weave already. tests/packaging/test_pipx.py runs the first of these.
 _OTHER_COMMANDS: Final = ("sudo PIPX_HOME=", "make ")
 _PLACE: Final = "weave place "
-#: Stands for the reader's own Compose project.
-_PROJECT: Final = """\
-services:
-  web: &service {image: busybox, init: true, command: sleep 1d, depends_on: [db]}
-  cache: {<<: *service, depends_on: []}
-  db: {<<: *service, depends_on: [], volumes: ["data:/data"]}
+#: Completes the README's snippet, which ends within the service db, to stand for the reader's own project.
+_REST_OF_PROJECT: Final = """\
+    <<: &service {image: busybox, init: true, command: sleep 1d}
+    volumes: ["data:/data"]
+  web: {<<: *service, depends_on: [db]}
+  cache: *service
 volumes:
   data:
 """
@@ -63,16 +63,17 @@ def _type_into_container(terminal: Terminal, steps: Iterator[tuple[str, str]]) -
 
 
 def _spread_a_project(steps: list[tuple[LabHost, str]]) -> None:
-    """Run the block with `weave place`, and then the command that the text gives to undo it."""
+    """Run the block with `weave place` in a project with the README's declaration, and remove the project."""
+    (snippet,) = re.findall(r"(?ms)^```yaml\n(x-weave-hosts:.*?)^```", (ROOT / "README.md").read_text())
     for host, command in steps:
         compose_plugin.install(host)
-        host.run(f"{_IN_PROJECT} && cat >compose.yaml", stdin=_PROJECT)
+        host.run(f"{_IN_PROJECT} && cat >compose.yaml", stdin=snippet + _REST_OF_PROJECT)
         host.run(f"{_IN_PROJECT} && {command}", timeout=180)
     assert [host.run(f"{_IN_PROJECT} && docker compose ps --services").split() for host, _ in steps] == [
-        ["db"],
         ["cache", "web"],
+        ["db"],
     ]
-    wait_for_ping(steps[-1][0], "shop-web-1", "db")
+    wait_for_ping(steps[0][0], "shop-web-1", "db")
     for host, _ in steps:
         host.run(f"{_IN_PROJECT} && docker compose down && rm -r /tmp/shop")
 

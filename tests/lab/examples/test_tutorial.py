@@ -27,9 +27,12 @@ from tests.lab.needs import CACHE
 _TOKEN: Final = "weave1_..."
 #: Tokens, container IDs and addresses differ between runs.
 _VARYING: Final = re.compile(r"weave1_\S+|\b[0-9a-f]{12}\b|\b(?:10|172)(?:\.\d+){3}")
+#: This page has the name of the replica, and does not count as a visit.
+_ASK_REPLICAS: Final = "curl -fs localhost:8080/health localhost:8080/health"
 _SHELL: Final = (
     "cd /var/lib/tutorial && PS1='<status $?>' COMPOSE_PROGRESS=plain bash --norc --noediting +o history"
 )
+_PROJECT: Final = "/var/lib/tutorial/docs/examples/shop/compose.yaml"
 _PROMPT: Final = r"<status \d+>"
 
 
@@ -56,6 +59,7 @@ def _run(shell: Terminal, command: str) -> str:
 def _prepare(host: LabHost) -> None:
     """Provide the tutorial's prerequisites, and the images that Docker would pull."""
     boot_with_systemd(host)
+    host.run(f"hostname vm{host.number}")  # the reader's hosts do not have the names that the shop declares
     compose_plugin.install(host)
     shutil.copytree(ROOT / "docs/examples", host.outside("/var/lib/tutorial/docs/examples"))
     shop_images.load(host, "busybox:1.37", "postgres:15", "redis:7")
@@ -66,6 +70,8 @@ def _prepare(host: LabHost) -> None:
             f" && docker cp {traefik} base:/traefik && docker commit base traefik:3.7 && docker rm base",
             timeout=240,
         )
+    else:
+        host.run("docker tag busybox:1.37 traefik:3.7")  # Compose also needs the other host's images
 
 
 def _open_shell(host: LabHost, terminals: ExitStack) -> Terminal:
@@ -79,7 +85,7 @@ def _follow_host_down_guide(
     hosts: tuple[LabHost, LabHost], shells: dict[str, Terminal], terminals: ExitStack
 ) -> None:
     host1, host2 = hosts
-    place, move, check_moved, give_up, move_back, check_back = read_steps(
+    move, check_moved, give_up, move_back, check_back = read_steps(
         "## Move", "## What", path="docs/guides/host-down.md"
     )
 
@@ -92,7 +98,8 @@ def _follow_host_down_guide(
         return output
 
     host2.power_off()
-    follow(place)
+    declared = host1.run(f"cat {_PROJECT}") + "\n"
+    host1.run(f"cat >{_PROJECT}", stdin=declared.replace("x-weave-hosts: host2", "x-weave-hosts: host1"))
     follow(move)
     new = address(host1, "shop-db-1")
     until(lambda: f"db={new} " in follow(check_moved), 60, "the shop uses the new database")
@@ -106,6 +113,7 @@ def _follow_host_down_guide(
     shells["host2"] = _open_shell(host2, terminals)
     _run(shells["host2"], "cd docs/examples/shop")
 
+    host1.run(f"cat >{_PROJECT}", stdin=declared)
     follow(give_up)
     follow(move_back)
     old = address(host2, "shop-db-1")
@@ -147,7 +155,7 @@ def test_the_tutorial_works_as_written(
         if expected:
             _compare(output, expected)
         if command == "weave status dns":  # the reader is told to wait here
-            until(lambda: two_hosts[0].run("curl -fs localhost:8080/health"), 60, "Traefik has started")
+            until(lambda: len(set(two_hosts[0].run(_ASK_REPLICAS).split())) == 2, 60, "Traefik has both")
 
     hosts_by_id = dict(re.findall(r"^(\w{12}) +(host\d) ", transcript, re.MULTILINE))
     served_by = [hosts_by_id[replica] for replica in re.findall(r"replica=(\w+)", transcript)]

@@ -1,4 +1,4 @@
-"""Two projects behind a real Traefik on three hosts, as in docs/guides/isolate-containers.md."""
+"""Two projects behind a real Traefik on two hosts, as in docs/guides/isolate-containers.md."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from itertools import product
 import pytest
 
 from tests.lab.compose import compose_plugin, shop_images
-from tests.lab.compose.shop import DOCS, Hosts
+from tests.lab.compose.shop import DOCS
 from tests.lab.harness import conda_forge
 from tests.lab.harness.hosts import LabHost
 from tests.lab.helpers.checks import until
@@ -22,11 +22,13 @@ from tests.lab.needs import CACHE
 from tests.lab.networks.hubs import check_roles, find_member, list_delivered
 from tests.lab.programs.recreate import RECREATE
 
+Pair = tuple[LabHost, LabHost]
+
 
 @pytest.mark.night
-def test_projects_behind_one_traefik_cannot_reach_each_other(spare_trio: Hosts) -> None:
-    hosts = spare_trio
-    one, two, _ = hosts
+def test_projects_behind_one_traefik_cannot_reach_each_other(spare_pair: Pair) -> None:
+    hosts = spare_pair
+    one, two = hosts
     follow_guide(hosts)
     check_projects(hosts)
     assert list_problems(two, "containers") == []
@@ -43,7 +45,7 @@ def test_projects_behind_one_traefik_cannot_reach_each_other(spare_trio: Hosts) 
     check_projects(hosts)
 
 
-def follow_guide(hosts: Hosts) -> None:
+def follow_guide(hosts: Pair) -> None:
     """Run the guide's commands, with IPv6 on each network."""
     at_once(*(partial(prepare_host, host) for host in hosts))
     install_traefik(hosts[0])
@@ -51,14 +53,15 @@ def follow_guide(hosts: Hosts) -> None:
     page = (DOCS / "guides/isolate-containers.md").read_text()
     for command in re.findall(r"^host1\$ (weave .*)$", page, re.MULTILINE):
         hosts[0].run(command.replace("create", "create --ipv6"))
+    hosts[0].run("weave network create --ipv6 shop && weave network create --ipv6 blog")
     until(lambda: all(len(networks(host)) == 3 for host in hosts), 30, "all hosts have the networks")
-    for number, command in re.findall(r"^host(\d)\$ (?!weave|curl)(.*)$", page, re.MULTILINE):
-        hosts[int(number) - 1].run(f"cd /tmp/edge && {command}", timeout=180)
+    for prompt, command in re.findall(r"^(\S+)\$ (?!weave|curl)(.*)$", page, re.MULTILINE):
+        for host in hosts:
+            if prompt in (host.name, "every-host"):
+                host.run(f"cd /tmp/edge && {command}", timeout=180)
 
 
 def prepare_host(host: LabHost) -> None:
-    host.run("weave dns-default enable --no-fallback")
-    host.restart_engine()
     shop_images.load(host, "busybox:1.37")
     compose_plugin.install(host)
     shutil.copytree(DOCS / "examples/edge", host.outside("/tmp/edge"))
@@ -72,14 +75,14 @@ def install_traefik(host: LabHost) -> None:
     override.write_text(json.dumps({"services": {"traefik": service}}))
 
 
-def check_projects(hosts: Hosts) -> None:
-    one, two, three = hosts
+def check_projects(hosts: Pair) -> None:
+    one, two = hosts
     for site in ("shop", "cart", "blog"):
         request = f"curl -sS -m 5 -H 'Host: {site}.example.com' 127.0.0.1:8080"
         until(lambda site=site, request=request: one.run(request) == site, 180, f"Traefik serves {site}")
     check_short_name(two, "shop", "cart", two)
-    check_short_name(three, "shop", "cart", two)
-    check_short_name(two, "shop", "db", three)
+    check_short_name(one, "shop", "cart", two)
+    check_short_name(two, "shop", "db", one)
     check_short_name(two, "blog", "db", two)
     check_isolation(hosts)
 
@@ -89,18 +92,18 @@ def check_short_name(host: LabHost, project: str, service: str, server_host: Lab
     client = f"{project}-{project}-1"
     until(partial(enter, host, client), 60, f"{client} runs")
     address, address6 = find_member(server_host, f"{project}-{service}-1", project).addresses
-    wait_for_answer(host, client, f"{service}.", address)
-    wait_for_answer(host, client, f"{service}.", address6, family=6)
+    wait_for_answer(host, client, service, address)
+    wait_for_answer(host, client, service, address6, family=6)
     for target in (service, address, f"[{address6}]"):
         fetch = partial(host.run, f"timeout 5 {enter(host, client)} wget -qO- 'http://{target}/'")
         assert until(fetch, 30, f"{client} reaches {target}") in (service, f"{project}-{service}")
 
 
-def check_isolation(hosts: Hosts) -> None:
-    one, two, three = hosts
+def check_isolation(hosts: Pair) -> None:
+    one, two = hosts
     blog = find_member(two, "blog-blog-1")
-    shops = [find_member(host, "shop-shop-1") for host in (two, three)]
+    shops = [find_member(host, "shop-shop-1") for host in hosts]
     check_roles(find_member(one, "proxy-traefik-1"), [blog, *shops])
-    in_shop = [find_member(two, "shop-shop-1", "shop"), find_member(three, "shop-db-1", "shop")]
+    in_shop = [find_member(two, "shop-shop-1", "shop"), find_member(one, "shop-db-1", "shop")]
     in_blog = [find_member(two, "blog-blog-1", "blog"), find_member(two, "blog-db-1", "blog")]
     assert list_delivered([*product(in_shop, in_blog), *product(in_blog, in_shop)]) == set()

@@ -44,9 +44,7 @@ def follow(steps: list[tuple[str, str]], hosts: dict[str, LabHost], **values: st
     for prompt, text in steps:
         host = hosts[prompt]
         command = re.sub("[A-Z_]+", lambda match: values.get(match[0], match[0]), text)
-        if command == "systemctl restart docker":
-            host.restart_engine()
-        elif command.startswith(("docker compose", "cp -i", "weave place")):
+        if command.startswith("weave place"):
             host.run(f"cd /var/lib/shop && {command}", timeout=240)
         else:
             output = host.run(output if "weave1_" in command else command, timeout=240)
@@ -147,6 +145,8 @@ def _install_shop(host: LabHost, *, is_server: bool) -> None:
             f" && docker cp {traefik} base:/traefik && docker commit base traefik:3.7 && docker rm base",
             timeout=240,
         )
+    else:
+        host.run("docker tag busybox:1.37 traefik:3.7")  # Compose also needs the other host's images
 
 
 def _wait_for_site(server: LabHost, home: LabHost) -> None:
@@ -166,9 +166,7 @@ def test_shop_gets_a_new_server(
     hide(home, lost, server)
     at_once(*(partial(_install_shop, host, is_server=host is not home) for host in three_hosts))
     tutorial = [
-        (prompt, command)
-        for prompt, command, _ in read_steps(end="## 6.")
-        if command.startswith(("weave", "docker", "systemctl", "cp"))
+        (prompt, command) for prompt, command, _ in read_steps(end="## 5.") if command.startswith("weave")
     ]
     follow(tutorial, {"host1": lost, "host2": home})
     _wait_for_site(lost, home)

@@ -24,7 +24,7 @@ _MAX_PORT: Final = 65535
     "--attach",
     metavar="ADDRESS",
     help="Connect from this address, given as for 'weave attach'. Needed if the container was attached"
-    " to a subnet of its own, such as net:10.32.8.0/24",
+    " to a subnet of its own, such as net:10.32.8.0/24, or if the host has no plugin",
 )
 @click.argument("target", metavar="NAME:PORT", shell_complete=complete_from(known_names))
 @click.argument("local_port", metavar="[LOCAL_PORT]", required=False, type=click.IntRange(0, _MAX_PORT))
@@ -33,7 +33,12 @@ def forward(*, target: str, local_port: int | None, network: str | None, attach:
 
     Listens on the loopback address of this machine, also if Docker is elsewhere, until Ctrl-C. The container
     need not publish the port. NAME is a container name, a Compose service, an alias, NAME.NETWORK, a name in
-    weaveDNS or an address. LOCAL_PORT defaults to PORT; 0 chooses a free one. Only TCP is forwarded.
+    weaveDNS or an address, with brackets for IPv6. LOCAL_PORT defaults to PORT; 0 chooses a free one. Only
+    TCP is forwarded.
+
+    A network that exists on one host only, such as a Docker bridge, is reachable only through that host, and
+    a bridge's aliases are not looked up. On a bridge without an --ip-range, the command may take the --ip of
+    a stopped container, which cannot start meanwhile. A swarm network must be attachable.
 
     On a host with --only-networks, a container of another host needs its full name, such as
     db.edge.weave.local, or --network.

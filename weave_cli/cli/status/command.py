@@ -78,6 +78,10 @@ def status(
     encrypted mesh joined, and who invited it. 'config' shows the stored options, without secrets, also while
     weave is stopped.
 
+    In 'services', a missing host's Compose services stay for 30 days, or if they are placed, until you remove
+    the host. Its containers stay until this host's router restarts. Their state is 'unknown' for hosts with
+    Weave Net, and for a minute after a host's router stops.
+
     Except for 'config', the exit status is 1 if the router is unreachable; without a page, also if it is not
     ready.
     """

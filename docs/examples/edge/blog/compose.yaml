@@ -1,5 +1,6 @@
 # A project behind ../proxy. Each service is a placeholder that responds with its name.
 name: blog
+x-weave-hosts: host2
 x-service: &service
   image: busybox:1.37
   restart: always
@@ -20,8 +21,5 @@ services:
     <<: *service
     environment: {NAME: blog-db}
 networks:
-  default:
-    external: true
-    name: blog
   edge:
     external: true

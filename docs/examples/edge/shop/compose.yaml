@@ -1,5 +1,6 @@
 # A project behind ../proxy. Each service is a placeholder that responds with its name.
 name: shop
+x-weave-hosts: host2 # for the services that name no host
 x-service: &service
   image: busybox:1.37
   restart: always
@@ -9,6 +10,7 @@ x-service: &service
   command: sh -c 'echo $$NAME >/tmp/index.html; exec httpd -f -h /tmp'
 services:
   shop:
+    x-weave-hosts: [host1, host2]
     <<: *service
     environment: {NAME: shop}
     networks: [default, edge]
@@ -25,11 +27,9 @@ services:
       traefik.http.routers.cart.entrypoints: public
       traefik.http.routers.cart.rule: Host(`cart.example.com`)
   db:
+    x-weave-hosts: host1
     <<: *service
     environment: {NAME: shop-db}
 networks:
-  default:
-    external: true
-    name: shop
   edge:
     external: true
