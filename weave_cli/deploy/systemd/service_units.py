@@ -105,6 +105,7 @@ ExecStartPre=-+/usr/bin/env ip6tables --wait 5 --list-rules INPUT 1"""
 #: StartLimit: stop a failing service and its sockets after half a minute, so Docker's calls fail at once.
 #: Type=exec: Docker starts at the same time; its calls wait in the sockets. The order matters for shutdown:
 #: the services run until Docker has stopped.
+#: KillMode: only the daemon gets SIGTERM. It stops its children itself, and reports any other end of one.
 #: CAP_DAC_READ_SEARCH: to read an installation below a home directory.
 _SERVICE: Final = f"""{_HEAD}
 Description={{description}}
@@ -124,6 +125,7 @@ CapabilityBoundingSet={{capabilities}} CAP_DAC_READ_SEARCH
 NoNewPrivileges=yes
 LimitNOFILE=65536
 Restart={{restart}}
+KillMode=mixed
 TimeoutStopSec=10
 {{extra}}
 

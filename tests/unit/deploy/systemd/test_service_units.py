@@ -72,6 +72,11 @@ def test_restart_setting_reaches_the_unit() -> None:
     assert "Restart=always" in units[PLUGIN_UNIT]
 
 
+def test_stop_signal_reaches_only_the_daemon_and_not_its_children() -> None:
+    units = make_units([ROUTER, PLUGIN], "/d.sock")
+    assert all("KillMode=mixed" in units[name].splitlines() for name in (ROUTER_UNIT, PLUGIN_UNIT))
+
+
 def test_environment_escapes_specifiers_but_not_variables() -> None:
     units = make_units([PLUGIN], "/run/50%/$USER.sock")
     assert 'Environment="DOCKER_HOST=unix:///run/50%%/$USER.sock"' in units[PLUGIN_UNIT].splitlines()
