@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import json
 import os
 from contextlib import nullcontext
 from pathlib import Path
@@ -19,6 +20,7 @@ from weave_cli.host.firewall.facts import Exposure
 from weave_cli.host.system.pending_exposures import read_pending
 from weave_cli.local.router_call import is_router_down
 from weave_cli.net.addresses import Cidr, parse_cidr, split_address_specs
+from weave_cli.router_api.exposures import list_exposures
 
 DOWN = "127.0.0.1:9"
 
@@ -103,6 +105,30 @@ def hide(address: str, arguments: str = "", reporter: FakeReporter | None = None
 
 def list_requests(api: CannedRouterApi) -> list[str]:
     return [f"{request} {body}".strip() for request, body in api.asked]
+
+
+@pytest.mark.parametrize(
+    ("given", "admitted", "warns"),
+    [(("192.168.1.0/24",), [], True), (("192.168.1.0/24",), ["192.168.1.0/24"], False), ((), [], False)],
+)
+def test_router_that_ignores_allow_from_and_so_admits_everyone_causes_a_warning(
+    bridge: Bridge,
+    api: CannedRouterApi,
+    monkeypatch: pytest.MonkeyPatch,
+    given: tuple[str, ...],
+    admitted: list[str],
+    warns: bool,
+) -> None:
+    reporter = FakeReporter()
+    settings = read_settings({**os.environ, "WEAVE_HTTP_ADDR": api.address})
+    api.answers[f"GET {list_exposures().path}"] = (200, json.dumps([{"Network": "", "AllowFrom": admitted}]))
+    monkeypatch.setattr(command, "root_session", lambda: nullcontext((settings, reporter)))
+    for name in ("_update_boot_guard", "explain_admission", "emit_addresses"):
+        monkeypatch.setattr(command, name, lambda *_: None)
+    command.expose(
+        arguments=(), network=None, allow_from=given, dns=None, fqdn=None, without_masquerade=False
+    )
+    assert ["has ignored --allow-from" in notice for notice in reporter.notices] == [True] * warns
 
 
 def test_expose_asks_the_router_to_add_addresses_and_names(bridge: Bridge, api: CannedRouterApi) -> None:
