@@ -26,7 +26,7 @@ from weave_cli.engine.connection.docker_retry import DockerRetry
 from weave_cli.lifecycle import goals, interrupted_changes, notices, record, user_owned_notices
 from weave_cli.lifecycle.checks import daemons as checks
 from weave_cli.lifecycle.checks.proxy import confirm_ca, find_proxy_obstacle, is_weaker_than_docker
-from weave_cli.lifecycle.checks.releases import check_upgrade
+from weave_cli.lifecycle.checks.releases import check_router_release, check_upgrade
 from weave_cli.lifecycle.executor import execute
 from weave_cli.lifecycle.membership.enrolment import Enrolment
 from weave_cli.lifecycle.observation import observe
@@ -202,6 +202,8 @@ def _check_goal(session: Session, options: LaunchOptions, state: HostState, goal
     config = goal.config
     checks.check_values(config, goal.run)
     created = Planner(goal, state).plan().created
+    if goal.is_launch and "router" not in created and (created or goal.installs_managed):
+        check_router_release(config.router_settings(session.settings).http_address)
     if "proxy" in goal.run.intersection(created):
         values = confirm_ca(config.values("proxy"), session.settings, is_given=bool(options.tlscacert))
         config = config.with_values("proxy", values)

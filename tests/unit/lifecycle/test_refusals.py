@@ -8,6 +8,7 @@ import pytest
 from tests.fakes.mesh_reports import mesh_report
 from tests.unit.lifecycle.change_records import check_refused
 from tests.unit.lifecycle.machine import VOLUME
+from weave_cli import __version__
 from weave_cli.base.errors import RouterError
 from weave_cli.base.host_files import on_host
 from weave_cli.deploy.config.host_config import config_path
@@ -104,6 +105,18 @@ def test_an_upgrade_that_loses_hosts_or_names_needs_force(machine, monkeypatch, 
     check_refused(machine, machine.install, message)
     machine.relaunch(force=True)
     assert machine.starts == 2
+
+
+@pytest.mark.parametrize("daemon", ["plugin", "proxy", "managed"])
+def test_no_daemon_is_launched_beside_the_router_of_an_earlier_release(machine, monkeypatch, daemon):
+    machine.launch(only="router")
+    launch = machine.launch_managed if daemon == "managed" else lambda: machine.launch(only=daemon)
+    report = {**mesh_report(1), "Version": "0.11.0"}
+    monkeypatch.setattr(RouterClient, "read_report", lambda _: report)
+    check_refused(machine, launch, r"the running router \(0\.11\.0\) is too old")
+    report["Version"] = __version__
+    launch()
+    assert daemon == "managed" or daemon in machine.running
 
 
 def test_an_upgrade_beside_accepted_releases_and_weave_net_goes_ahead(machine, monkeypatch):

@@ -1,9 +1,10 @@
-"""Refuses an upgrade that would cut off other hosts, or lose what the running router has not stored."""
+"""Refuses changes that do not work with the release of the running router, or with those of other hosts."""
 
 from __future__ import annotations
 
 from typing import Final
 
+from weave_cli import __version__
 from weave_cli.base.connection_failures import INTERMEDIATE_RELEASE, MIN_RELEASE
 from weave_cli.base.error_codes import Code
 from weave_cli.base.errors import HostError, RouterError
@@ -15,6 +16,19 @@ from weave_cli.router_api.sync import CHANGE_TIMEOUT_S, RouterClient
 
 #: Some earlier routers have the names from `weave dns-add` only in memory.
 _FIRST_TO_STORE_NAMES: Final = "0.3.0"
+
+
+def check_router_release(http_address: str) -> None:
+    """Raise HostError if the router that a new plugin or proxy would use is of an earlier release."""
+    try:
+        version = RouterClient(http_address, timeout_s=CHANGE_TIMEOUT_S).read_report()["Version"]
+    except RouterError:
+        return  # the daemons may be launched in any order
+    if is_older(version, __version__):
+        raise HostError(
+            f"the running router ({escape_line(version)}) is too old for a plugin or proxy of {__version__}",
+            hint="Nothing was changed. Run 'weave relaunch', and then repeat this command.",
+        )
 
 
 def check_upgrade(state: HostState, settings: Settings) -> None:
