@@ -19,6 +19,8 @@ class FakeGuests:
     of_docker: dict[int, tuple[Cidr, ...]] = field(default_factory=dict)
     """Addresses from Docker networks."""
     in_our_namespace: set[int] = field(default_factory=set)
+    owners: dict[int, int] = field(default_factory=dict)
+    """The PID of the container whose namespace a sidecar shares."""
     dead: set[int] = field(default_factory=set)
     released: set[int] = field(default_factory=set)
     """The containers whose entrypoint wrapper may run their program."""
@@ -29,7 +31,7 @@ class FakeGuests:
 
     def read(self, pid: int, *, with_ipv6: bool = False) -> tuple[Cidr, ...] | None:
         self._check_alive(pid)
-        return self.attached.get(pid)
+        return self.attached.get(self.owners.get(pid, pid))
 
     def read_of_docker(self, pid: int) -> tuple[Cidr, ...]:
         self._check_alive(pid)
@@ -50,6 +52,7 @@ class FakeGuests:
 
     def detach(self, pid: int, cidrs: Iterable[Cidr]) -> None:
         self._check_alive(pid)
+        pid = self.owners.get(pid, pid)
         removed = set(cidrs)
         remaining = tuple(cidr for cidr in self.attached.pop(pid, ()) if cidr not in removed)
         if remaining:
@@ -73,6 +76,9 @@ class FakeGuests:
         self._check_alive(pid)
         return pid in self.in_our_namespace
 
+    def shares_namespace(self, pid: int, other: int) -> bool:
+        return self.owners.get(pid, pid) == self.owners.get(other, other)
+
     def interfaces(self, pid: int | None = None) -> Sequence[Interface]:
         return []
 
@@ -94,6 +100,7 @@ def install(monkeypatch: pytest.MonkeyPatch, module: object, guests: FakeGuests 
         ("release_entrypoint", guests.release_entrypoint),
         ("is_entrypoint_released", guests.is_released),
         ("is_in_our_namespace", guests.shares_ours),
+        ("shares_namespace", guests.shares_namespace),
         ("read_interfaces", guests.interfaces),
         ("remove_former_guests", lambda *_: None),
         ("_ensure_bridge", lambda *_: None),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Set
+from contextlib import suppress
 from typing import Final
 
 from weave_cli.attach.records import NameScope, list_connected, list_name_scopes, make_details, make_record
@@ -18,8 +19,11 @@ from weave_cli.host.devices.veth import is_link_present
 from weave_cli.registrar.last_known import add_inspection, add_record
 from weave_cli.registrar.stop_signals import StopSignals
 from weave_cli.registrar.traefik_settings import read_used_labels
+from weave_cli.router_api import separate_names
 from weave_cli.router_api.aio import AsyncRouterClient
+from weave_cli.router_api.container_calls import OutdatedRouterError
 from weave_cli.router_api.container_records import ContainerRecord, Health
+from weave_cli.router_api.error_reasons import RequestRefusedError
 
 log = logging.getLogger(__name__)
 
@@ -52,6 +56,7 @@ class RecordPublisher:
         self._scopes: dict[str, NameScope] = {}
         self._published: set[str] = set()
         self._inspected: dict[str, RunningContainer] = {}
+        self._separate_names: dict[str, set[separate_names.Name]] = {}
         self._next_poll_at: dict[str, float] = {}
         #: For the readers of discovery's socket, with their PID: Traefik loads its settings at its start.
         self._used_labels: dict[str, tuple[int, tuple[str, ...] | None]] = {}
@@ -146,7 +151,23 @@ class RecordPublisher:
         if container.is_health_presumed:
             self._poll_health(container.id)
         self._published.add(container.id)
-        await self._router.put_container(record, make_details(container, labels), renews=renews)
+        try:
+            await self._router.put_container(record, make_details(container, labels), renews=renews)
+        except OutdatedRouterError:
+            domain = (await self._router.contact()).domain
+            await self._put_separately(container.id, separate_names.list_names(record, domain))
+            if any(entry.local_subnet for entry in record.domain_names or ()):
+                raise
+        else:
+            self._separate_names.pop(container.id, None)
+
+    async def _put_separately(self, container_id: str, names: set[separate_names.Name]) -> None:
+        old = self._separate_names.pop(container_id, set())
+        if names:
+            self._separate_names[container_id] = names
+        for call in separate_names.list_changes(container_id, old, names):
+            with suppress(RequestRefusedError):  # Docker accepts any text as an alias
+                await self._router.send(call)
 
     async def _read_used_labels(self, container: RunningContainer) -> tuple[str, ...] | None:
         pid, labels = self._used_labels.get(container.id, (0, None))
@@ -180,4 +201,5 @@ class RecordPublisher:
 
     async def remove(self, container_id: str) -> None:
         self.forget(container_id)
+        await self._put_separately(container_id, set())
         await self._router.remove_container(container_id)

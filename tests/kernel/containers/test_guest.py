@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import socket
 import subprocess
 import time
@@ -18,7 +19,12 @@ from weave_cli.host.devices.bindings import list_bindings, list_bound_addresses
 from weave_cli.host.devices.guest import attach_guest, detach_guest, read_guest, restore_guest
 from weave_cli.host.devices.named_addresses import list_named
 from weave_cli.host.firewall.facts import FirewallFacts
-from weave_cli.host.netlink.netns import call_in_namespace, is_in_our_namespace, read_interfaces
+from weave_cli.host.netlink.netns import (
+    call_in_namespace,
+    is_in_our_namespace,
+    read_interfaces,
+    shares_namespace,
+)
 from weave_cli.host.network import prepare_bridge
 from weave_cli.net.addresses import Cidr, parse_cidr
 
@@ -98,22 +104,38 @@ def test_address_that_the_container_adds_itself_gets_no_name(container: Containe
         return container.from_host(lambda: list_named(port, [cidr.address for cidr in cidrs]))
 
     container.attach(ONE)
+    container.run(f"ip address add {OTHER} dev ethwe")
+    assert read_named(ONE, OTHER) == [ONE.address]
+    container.attach(TWO)
+    assert read_named(ONE, TWO, OTHER) == [ONE.address, TWO.address]
+    for detached, left in ((TWO, [ONE]), (ONE, [])):
+        container.from_host(lambda cidr=detached: detach_guest(container.pid, [cidr]))
+        assert read_named(*left, OTHER) == [cidr.address for cidr in left]
+    container.attach(OTHER)
+    assert read_named(OTHER) == [OTHER.address]
+    many = [parse_cidr(f"10.200.200.{number}/24") for number in range(100, 120)]
+    container.attach(*many)
+    assert len(read_named(*many)) == len(many), "the alias has no room for all of them"
+    container.host.run(f"ip link set {port} alias ''")
+    assert read_named(ONE) == [ONE.address]
+
+
+def test_port_takes_the_name_of_the_process_that_is_attached(container: Container) -> None:
     command = ["ip", "netns", "exec", container.namespace, "cat"]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as sidecar:
         assert sidecar.stdin and sidecar.stdout
         sidecar.stdin.write(b"\n")
         sidecar.stdin.flush()
         sidecar.stdout.readline()  # it has entered the namespace
+        assert shares_namespace(sidecar.pid, container.pid) and not shares_namespace(sidecar.pid, os.getpid())
         container.from_host(
             lambda: attach_guest(sidecar.pid, [OTHER], wants_multicast_route=False, wants_dns=True)
         )
-    container.run(f"ip address add {TWO} dev ethwe")
-    assert read_named(ONE, TWO, OTHER) == [ONE.address, OTHER.address]
-    many = [parse_cidr(f"10.200.200.{number}/24") for number in range(100, 120)]
-    container.attach(*many)
-    assert len(read_named(*many)) == len(many), "the alias has no room for all of them"
-    container.host.run(f"ip link set {port} alias ''")
-    assert read_named(ONE) == [ONE.address]
+    assert not shares_namespace(sidecar.pid, container.pid)
+    container.attach(ONE)
+    port = f"vethwepl{container.pid}"
+    assert container.from_host(lambda: list_bound_addresses(port)) == [OTHER.address, ONE.address]
+    assert (host_end(container)["operstate"], host_end(container)["master"]) == ("UP", "weave")
 
 
 def test_missing_bindings_are_recorded_only_if_the_kernel_lists_no_addresses(

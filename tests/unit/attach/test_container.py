@@ -43,6 +43,7 @@ def guests(monkeypatch: pytest.MonkeyPatch) -> FakeGuests:
 
     monkeypatch.setattr(records, "read_peer_addresses", read_peer_addresses)
     monkeypatch.setattr(records, "is_link_present", read_peer_addresses)
+    monkeypatch.setattr(router_restore, "adopt_port", lambda _: None)
     monkeypatch.setattr(router_restore, "ensure_readable_addresses", lambda _: None)
     return guests
 
@@ -164,16 +165,17 @@ def test_without_dns_registers_no_names_and_dns_errors_are_ignored(
 
 
 @pytest.mark.parametrize(
-    ("status", "wants_dns", "warns"),
+    ("status", "wants_dns", "is_added"),
     [(204, True, True), (204, False, False), (200, True, False), (404, True, False)],
 )
-def test_router_that_does_not_confirm_the_names_must_be_relaunched(
-    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, status: int, wants_dns: bool, warns: bool
+def test_names_are_added_one_by_one_if_the_router_does_not_confirm_them(
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, status: int, wants_dns: bool, is_added: bool
 ) -> None:
     api.answers[f"PUT /container/{box.id}"] = (status, "")
-    reporter = FakeReporter()
-    assert attach(engine, api.address, options=AttachOptions(wants_dns=wants_dns), reporter=reporter)
-    assert [notice.endswith("Run: weave relaunch") for notice in reporter.notices] == [True] * warns
+    api.answers["GET /domain"] = (200, "weave.local.")
+    attach(engine, api.address, options=AttachOptions(wants_dns=wants_dns))
+    added = [request for request in requests_to(api, box) if request.startswith("PUT /name/")]
+    assert added == ["PUT /name/ID/10.32.0.1 fqdn=box.weave.local."] * is_added
 
 
 def test_record_is_put_again_if_the_container_has_changed_meanwhile(
@@ -184,16 +186,49 @@ def test_record_is_put_again_if_the_container_has_changed_meanwhile(
     assert requests_to(api, box)[-1] == "PUT /container/ID new.weave.local.=10.32.0.1"
 
 
-def test_address_that_a_sidecar_adds_to_the_shared_interface_is_named(
-    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests, monkeypatch
+def add_sidecar(engine: FakeEngine, api: CannedRouterApi, owner: FakeContainer, pid: int) -> FakeContainer:
+    sidecar = engine.add(f"sidecar{pid}", pid=pid, host_config={"NetworkMode": f"container:{owner.id}"})
+    sidecar.hostname = owner.hostname
+    api.answers[f"POST /ip/{sidecar.id}"] = api.answers[f"GET /ip/{sidecar.id}"] = (200, "10.32.0.2/12")
+    api.answers[f"PUT /container/{sidecar.id}"] = (200, "")
+    api.answers[f"DELETE /ip/{sidecar.id}/10.32.0.2"] = (204, "")
+    return sidecar
+
+
+def test_address_of_a_sidecar_is_in_the_record_of_its_owner_across_restarts(
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests
 ) -> None:
-    sidecar = engine.add("sidecar", pid=8, host_config={"NetworkMode": f"container:{box.id}"})
-    api.answers[f"POST /ip/{sidecar.id}"] = (200, "10.32.0.2/12")
-    monkeypatch.setattr(
-        container_module, "attach_guest", lambda _, *rest, **options: guests.attach(_PID, *rest, **options)
-    )
-    attach(engine, api.address, "sidecar")
+    sidecar = add_sidecar(engine, api, box, 8)
+    guests.owners = {8: _PID, 9: _PID}
+    for pid in (8, 9):
+        sidecar.pid = pid
+        attach(engine, api.address, "sidecar8")
+        assert requests_to(api, box)[-1] == "PUT /container/ID box.weave.local.=10.32.0.2"
+    attach(engine, api.address)
+    assert requests_to(api, box)[-1].endswith("ID box.weave.local.=10.32.0.2 box.weave.local.=10.32.0.1")
+    detach(engine, api.address, "sidecar8")
+    assert "DELETE /name/ID/10.32.0.2" in requests_to(api, box)
+    assert requests_to(api, box)[-2] == "PUT /container/ID box.weave.local.=10.32.0.1"
+
+
+def test_sidecar_of_a_sidecar_uses_the_same_owner(
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests
+) -> None:
+    add_sidecar(engine, api, add_sidecar(engine, api, box, 8), 9)
+    guests.owners = {8: _PID, 9: _PID}
+    attach(engine, api.address, "sidecar9")
     assert requests_to(api, box)[-1] == "PUT /container/ID box.weave.local.=10.32.0.2"
+
+
+@pytest.mark.parametrize("status", ["running", "exited"])
+def test_sidecar_whose_owner_has_left_the_namespace_has_the_interface_itself(
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests, status: str
+) -> None:
+    sidecar = add_sidecar(engine, api, box, 8)
+    box.status = status
+    attach(engine, api.address, "sidecar8")
+    assert list(guests.attached) == [8]
+    assert requests_to(api, sidecar)[-1] == "PUT /container/ID box.weave.local.=10.32.0.2"
 
 
 def test_hosts_file_is_rewritten_on_request(
@@ -426,12 +461,24 @@ def test_restore_registers_attached_containers(
     assert reporter.notices == []
 
 
+def test_restore_names_a_container_whose_port_a_sidecar_has_created(
+    engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests, monkeypatch
+) -> None:
+    fake_guests.install(monkeypatch, address_use, guests)
+    guests.attached[8], guests.owners[_PID] = (parse_cidr("10.2.1.1/24"),), 8
+    ports = guests.attached
+    monkeypatch.setattr(router_restore, "adopt_port", lambda pid: ports.update({pid: ports.pop(8)}))
+    router_restore.restore_router_state(engine.client, RouterClient(api.address), FakeReporter())
+    assert requests_to(api, box)[-1] == "PUT /container/ID box.weave.local.=10.2.1.1"
+
+
 def test_restore_names_attached_containers_after_a_rollback(
     engine: FakeEngine, box: FakeContainer, api: CannedRouterApi, guests: FakeGuests, monkeypatch
 ) -> None:
     fake_guests.install(monkeypatch, address_use, guests)
     guests.attached[_PID] = (parse_cidr("10.2.1.1/24"),)
     api.answers[f"PUT /container/{box.id}"] = (204, "")
+    api.answers["GET /domain"] = (200, "weave.local.")
     reporter = FakeReporter()
     router_restore.restore_router_state(engine.client, RouterClient(api.address), reporter)
     assert requests_to(api, box)[-1] == "PUT /name/ID/10.2.1.1 fqdn=box.weave.local."

@@ -10,15 +10,18 @@ import pytest
 from tests.fakes.until import until
 from tests.unit.plugin.registrar_host import running_registrar
 from tests.unit.plugin.started_containers import start
+from weave_cli.attach.records import NameScope
 from weave_cli.base.constants import HOST_LINK_PREFIX, ISOLATED_OPTION, SHARED_KEY_OPTION, host_link
 from weave_cli.engine.events import ContainerEvent, read_event
-from weave_cli.net.addresses import parse_address
+from weave_cli.net.addresses import parse_address, parse_cidr
+from weave_cli.router.http import name_routes
 from weave_cli.router_api.container_records import (
     ContainerRecord,
     DomainNames,
     EndpointRecord,
     Health,
     format_record,
+    parse_record,
 )
 
 _SUBNET = [{"Subnet": "10.32.0.0/24"}]
@@ -122,3 +125,28 @@ async def test_excess_names_are_dropped_so_that_the_router_accepts_the_record() 
         _, record = await start(host, aliases=("x" * 256, *(f"{number:0255}" for number in range(300))))
         assert record.endpoints[0].names[:2] == ("web", "0" * 255)
         assert len(json.dumps(format_record(record))) < 64 * 1024
+
+
+@pytest.mark.parametrize("is_local", [False, True])
+async def test_router_that_takes_no_names_from_a_record_gets_them_one_by_one(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, is_local: bool
+) -> None:
+    monkeypatch.setattr(
+        name_routes, "parse_record", lambda row: parse_record(row)._replace(domain_names=None)
+    )
+    if is_local:
+        monkeypatch.setattr(NameScope, "find_local_subnet", lambda *_, **__: parse_cidr("10.32.0.0/24"))
+    async with running_registrar() as host:
+        web, _ = await start(host, aliases=("in valid.weave.local",))
+        if is_local:
+            await until(lambda: "Run: weave relaunch" in caplog.text)
+            assert host.router.fqdns(web.id) == []
+            return
+        await host.wait_for_names(web, "web.weave.local.=10.32.0.1")
+        web.name = "www"
+        host.container_event("rename", web)
+        await host.wait_for_names(web, "www.weave.local.=10.32.0.1")
+        host.absent_links.add(host.router.records[web.id].endpoints[0].interface)
+        host.network_event("disconnect", web)
+        await host.wait_for_names(web)
+        assert "Run: weave relaunch" not in caplog.text

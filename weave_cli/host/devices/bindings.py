@@ -71,8 +71,8 @@ def list_bound_addresses(port: str) -> list[int]:
 
 def select_bound(alias: str, addresses: Iterable[int]) -> list[int]:
     """Omit the addresses that a container has added itself, unless the port's alias may be incomplete."""
-    bound = parse_alias(alias)[1]
-    is_complete = bound and len(f"{alias} 255.255.255.255") <= _MAX_ALIAS_LENGTH
+    mac, bound = parse_alias(alias)
+    is_complete = mac and len(f"{alias} 255.255.255.255") <= _MAX_ALIAS_LENGTH
     return [each for each in addresses if not is_complete or (find_ipv4(each) or each) in bound]
 
 

@@ -21,7 +21,13 @@ from weave_cli.base.constants import (
 )
 from weave_cli.base.errors import HostError
 from weave_cli.host.devices.arp import announce
-from weave_cli.host.devices.bindings import list_bindings, list_bound_addresses, parse_alias, record_bindings
+from weave_cli.host.devices.bindings import (
+    list_bindings,
+    list_bound_addresses,
+    parse_alias,
+    record_bindings,
+    select_bound,
+)
 from weave_cli.host.devices.container_links import read_peer_addresses
 from weave_cli.host.devices.named_addresses import mark_named
 from weave_cli.host.devices.port_guard import HAIRPIN
@@ -30,6 +36,7 @@ from weave_cli.host.netlink.endpoint_requests import PortOption, ensure_device_r
 from weave_cli.host.netlink.links import (
     Link,
     add_address,
+    change_link,
     dump_links,
     find_link,
     find_link_by_index,
@@ -128,6 +135,8 @@ def attach_guest(
     """
     if read_guest(pid) is None:
         _connect(pid, mac)
+    else:
+        _rename_port(pid)
     added = call_in_namespace(pid, lambda: _set_up(cidrs, wants_dns=wants_dns))
     _wait_for_carrier(f"{HOST_LINK_PREFIX}{pid}")
 
@@ -138,7 +147,7 @@ def attach_guest(
             _ensure_multicast_route()
 
     call_in_namespace(pid, finish)
-    _record_bindings(pid)
+    _record_bindings(pid, cidrs)
 
 
 def release_entrypoint(pid: int) -> bool:
@@ -173,6 +182,12 @@ def restore_guest(pid: int, before: tuple[Cidr, ...] | None) -> None:
         remove_link(f"{HOST_LINK_PREFIX}{pid}")
 
 
+def adopt_port(pid: int) -> None:
+    """Take over a port that an attach of a sidecar has created. Ignores failures."""
+    with suppress(ProcessLookupError, HostError):
+        _rename_port(pid)
+
+
 def ensure_readable_addresses(pid: int) -> None:
     """Record the bindings of an interface from before 0.9.0, if the kernel cannot list its addresses."""
     port = f"{HOST_LINK_PREFIX}{pid}"
@@ -193,6 +208,18 @@ def _connect(pid: int, mac: str | None) -> None:
         set_port(get_link(host_end).index, {HAIRPIN: 1})
 
 
+def _rename_port(pid: int) -> None:
+    """Name the port after this process, if it has the name of another one that has used the namespace."""
+    name = f"{HOST_LINK_PREFIX}{pid}"
+    if (port := _find_port(pid)) and port.name != name:
+        with kernel_errors(f"rename {port.name}"):
+            change_link(port.index, state="down")  # Linux before 6.2 renames no device that is up
+            try:
+                change_link(port.index, ifname=name)
+            finally:
+                change_link(port.index, state="up")
+
+
 def _set_up(cidrs: Sequence[Cidr], *, wants_dns: bool) -> list[Cidr]:
     """Add addresses, bring the interface up, and return the addresses that were new."""
     ensure_interface_sysctls(GUEST_LINK, ipv6=any(isinstance(cidr, Cidr6) for cidr in cidrs))
@@ -209,16 +236,17 @@ def _announce(cidrs: Sequence[Cidr]) -> None:
         announce(GUEST_LINK, get_link(GUEST_LINK).mac, (cidr.address for cidr in cidrs))
 
 
-def _record_bindings(pid: int) -> None:
-    """Let the router repeat the announcements."""
+def _record_bindings(pid: int, attached: Sequence[Cidr] = ()) -> None:
+    """Record the addresses from this attach and from earlier ones, which the router announces and names."""
     for interface in read_interfaces(pid):
         if interface.name == GUEST_LINK and (port := _find_port(pid)):
-            addresses = (cidr.address for cidr in (*interface.addresses, *interface.addresses6))
-            record_bindings(port.name, interface.mac, addresses)
+            present = [cidr.address for cidr in (*interface.addresses, *interface.addresses6)]
+            ours = {*select_bound(port.alias, present), *(cidr.address for cidr in attached)}
+            record_bindings(port.name, interface.mac, (address for address in present if address in ours))
 
 
 def _find_port(pid: int) -> Link | None:
-    """Return the host end of `ethwe`. In a shared namespace, it is named after the first attached process."""
+    """Return the host end of `ethwe`. In a shared namespace, it may be named after another process."""
     if port := find_link(f"{HOST_LINK_PREFIX}{pid}"):
         return port
     guest = call_in_namespace(pid, lambda: find_link(GUEST_LINK))

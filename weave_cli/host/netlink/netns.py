@@ -49,6 +49,14 @@ def is_in_our_namespace(pid: int) -> bool:
     return os.path.samestat(os.stat(_path_of(pid)), os.stat("/proc/thread-self/ns/net"))
 
 
+def shares_namespace(pid: int, other: int) -> bool:
+    """Whether both processes are running, and in the same namespace."""
+    try:
+        return os.path.samefile(_path_of(pid), _path_of(other))
+    except OSError:
+        return False
+
+
 def call_in_namespace(pid: int, function: Callable[[], T], proc: Path = PROC) -> T:
     """Run a function in a process's namespace, and pass on its result or exception.
 
