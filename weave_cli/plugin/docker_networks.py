@@ -21,7 +21,7 @@ from weave_cli.engine.attachments import list_driver_networks
 from weave_cli.engine.connection.errors import QueryError
 from weave_cli.engine.docker_network import DockerNetwork
 from weave_cli.engine.networks import ReservedNameError, create_network, remove_network
-from weave_cli.engine.restarts.reconnection import list_disconnected, list_stranded
+from weave_cli.engine.restarts.reconnection import list_disconnected, list_missed_networks, list_stranded
 from weave_cli.engine.restarts.recreated_networks import Outcome, restore_containers
 from weave_cli.router_api.aio import AsyncRouterClient
 
@@ -51,7 +51,8 @@ class NetworkKeeper:
         """Connect stopped containers whose network of that name was pruned. Raises DockerError."""
         async with self._reconnecting:
             self._due.discard(network)
-            await self._reconnect_responsive(network)
+            if network in await self._docker.call(list_missed_networks):
+                await self._reconnect_responsive(network)
 
     async def _reconnect_responsive(self, network: str) -> None:
         def repeat() -> None:

@@ -3,19 +3,23 @@
 It never recreates a network of the user.
 """
 
+import time
+
 import pytest
 
 from tests.fakes.docker_engine import FakeEngine
 from tests.fakes.locks import locked
 from tests.fakes.reporter import FakeReporter
+from weave_cli.base.constants import MULTICAST_OPTION
 from weave_cli.base.settings import read_settings
 from weave_cli.deploy.config.host_config import HostConfig
+from weave_cli.engine.restarts import recreated_networks
 from weave_cli.lifecycle.operations import default_network
 
 
 def test_a_container_that_stays_locked_is_named_and_stops_no_other(mocker):
     mocker.patch.object(default_network, "_LOCK_LIMIT_S", 0)
-    reconnect = mocker.patch("weave_cli.engine.restarts.recreated_networks.reconnect")
+    reconnect = mocker.patch.object(recreated_networks, "reconnect")
     engine = FakeEngine()
     reporter = FakeReporter()
     for name in ("idle", "copied"):
@@ -28,8 +32,8 @@ def test_a_container_that_stays_locked_is_named_and_stops_no_other(mocker):
 
 
 def test_containers_are_started_oldest_first_but_after_their_dependencies(mocker):
-    mocker.patch("weave_cli.engine.restarts.recreated_networks.reconnect")
-    start = mocker.patch("weave_cli.engine.restarts.recreated_networks.start_if_due")
+    mocker.patch.object(recreated_networks, "reconnect")
+    start = mocker.patch.object(recreated_networks, "start_if_due")
     engine = FakeEngine()
     for name, depends_on in {"first": "", "app": "db:service_started:false", "db": "", "last": ""}.items():
         labels = {"com.docker.compose.service": name, "com.docker.compose.depends_on": depends_on}
@@ -39,7 +43,7 @@ def test_containers_are_started_oldest_first_but_after_their_dependencies(mocker
 
 
 def test_an_interrupted_wait_names_the_locked_container(mocker):
-    mocker.patch("time.sleep", side_effect=KeyboardInterrupt)
+    mocker.patch.object(time, "sleep", side_effect=KeyboardInterrupt)
     engine = FakeEngine()
     reporter = FakeReporter()
     engine.add("copied", is_running=False, member_of="removed")
@@ -74,3 +78,23 @@ def test_a_subnet_that_the_users_network_does_not_get_is_reported(mocker, values
         assert f"does not get the subnet {subnet}" in notice
         assert notice.endswith("docker network rm weave && weave relaunch")
     assert len(engine.network_rows) == 1
+
+
+def test_a_network_with_the_wanted_settings_takes_no_list_of_containers(mocker):
+    for name in ("RouterClient", "ensure_gateway_ipv6", "ensure_gateway_settings"):
+        mocker.patch.object(default_network, name)
+    engine = FakeEngine()
+    engine.add_network("weave", "weavemesh")
+    engine.network_rows[-1] |= {
+        "IPAM": {"Config": [{"Subnet": "10.40.0.0/16"}]},
+        "Options": {MULTICAST_OPTION: "true"},
+    }
+    paths = []
+    engine.on_read = paths.append
+    config = HostConfig().with_values("router", {"--ipalloc-default-subnet": "10.40.0.0/16"})
+    reporter = FakeReporter()
+    default_network.update_network(
+        mocker.Mock(client=engine.client, reporter=reporter, config=config, settings=read_settings({}))
+    )
+    assert set(paths) == {"/networks"}
+    assert not reporter.notices

@@ -27,7 +27,7 @@ from weave_cli.base.constants import (
 )
 from weave_cli.engine.api_types import ContainerDetails, ContainerHostConfig, ContainerRow
 from weave_cli.engine.connection.client import Docker, docker_errors
-from weave_cli.engine.container_values import has_restart_policy, read_endpoints, read_networks
+from weave_cli.engine.container_values import has_restart_policy, read_endpoints, read_networks, read_row_name
 from weave_cli.engine.lookup import inspect_container, inspect_rows, list_container_rows
 from weave_cli.engine.restarts.dependencies import Dependencies, read_dependencies
 from weave_cli.engine.restarts.plugin_handshake import ACTIVATE, IS_STOPPING
@@ -135,7 +135,8 @@ def list_failed(
         return
     # The ID is empty until a container has started successfully on the network it was connected to.
     wanted = {*network_ids, ""}
-    rows = _list_rows(client, *_DOWN)
+    # The exit status rules nothing out: after a failed restart, Docker restores that of the last run.
+    rows = (row for row in _list_rows(client, *_DOWN) if not _is_unnamed_and_new(row))
     on_networks = (row for row in rows if any(entry.network_id in wanted for entry in read_endpoints(row)))
     for details in inspect_rows(client, on_networks).details:
         is_retried = _has_error(details, _MESH_NOT_READY) and take_fingerprint(details) in retried
@@ -155,6 +156,11 @@ def list_failed_dependents(client: Docker) -> Iterator[FailedContainer]:
 
 def _list_rows(client: Docker, *statuses: str) -> Sequence[ContainerRow]:
     return list_container_rows(client, all=True, filters={"status": list(statuses)})[::-1]
+
+
+def _is_unnamed_and_new(row: ContainerRow) -> bool:
+    """Whether the row already shows that `failed_without_plugin` is false, which saves an inspection."""
+    return row.get("State") == "created" and _GENERATED_NAME.fullmatch(f"/{read_row_name(row)}") is not None
 
 
 def failed_without_plugin(details: ContainerDetails) -> bool:

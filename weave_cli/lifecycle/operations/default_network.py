@@ -37,7 +37,8 @@ def update_network(session: LaunchSession) -> None:
     name = config.network_name
     wanted = describe_network(config)
     if wanted is not None and RouterClient(config.router_settings(session.settings).http_address).is_ready():
-        existing = read_default_networks(client)  # containers may have come or gone since the plan
+        # Containers may have come or gone since the plan.
+        existing = read_default_networks(client, except_spec=wanted)
         pending = find_pending_network(client, config, existing)
         if pending and existing[name].is_blocked(wanted):
             lead = f"WARNING: {pending.message}.\nTo change it:"
@@ -47,9 +48,9 @@ def update_network(session: LaunchSession) -> None:
             _create(client, name, wanted, reporter)
             subnet = f"IPv6 subnet {wanted.subnet6}" if wanted.subnet6 else f"subnet {wanted.subnet}"
             reporter.notice(f"Network {name} was recreated with the {subnet}.")
-        elif not networks.list_named(client, name):
+        elif not (named := networks.list_named(client, name)):
             _create(client, name, wanted, reporter)
-        elif name not in existing:
+        elif not any(network.is_our_default for network in named):
             _warn_about_users_network(session, wanted)
         if wanted.subnet6:
             warn_about_ipv6_filter(reporter)

@@ -5,9 +5,9 @@ ipam/last_address.py). From then on, only the containers of one Compose project 
 Containers that a user stopped stay stopped, and so do those without a restart policy unless their start has
 just failed (see failure_times.py). Containers that failed because they need one of these follow it.
 
-The check runs whenever Docker or the router returns, and several times after that, because Docker keeps
-failing to start containers for a while. It also follows each start that the plugin refuses, and runs when a
-container is due for another attempt (see waiting_list.py).
+The check runs whenever the plugin reaches Docker again, and several times after that, because Docker keeps
+failing to start containers for a while. It also follows the router's return and each start that the plugin
+refuses, and runs when a container is due for another attempt (see waiting_list.py).
 """
 
 from __future__ import annotations
@@ -107,10 +107,18 @@ class ContainerRestarter:
         self._delayed = frozenset((journal.find_fact(_JOURNAL_KEY) or "").split())
 
     def wake(self) -> None:
-        """Call this when Docker or the router has returned, or another cause of failures has ended."""
+        """Call this when Docker may have missed the plugin, which then does not see the failures."""
         self._waiting.reset_delays()
         self._checks_at.clear()
         self._plan_checks(*accumulate(self._pauses_s))
+
+    def retry(self) -> None:
+        """Call this when a reason for the plugin's refusals has ended, such as the router's absence.
+
+        Each refusal plans its own checks. The second one here is for an error that Docker stores very late.
+        """
+        self._waiting.reset_delays()
+        self._plan_checks(0.0, _INTERVAL_S)
 
     def on_refusal(self) -> None:
         """Call this when the plugin has failed a call that belongs to a container's start."""

@@ -6,6 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from weave_cli.engine.restarts import reconnection
 from weave_cli.plugin import service_publisher, shared_networks, wiring
 
 
@@ -42,6 +43,38 @@ def test_the_reads_for_a_start_and_a_removal(launched):
     for network, limits in (("weave", on_weave), ("shop", on_weave), ("plain", on_bridge)):
         reads = count_reads(launched, network)
         assert reads and reads <= limits, (network, reads)
+
+
+def count_inspections(host, name):
+    path = f"/containers/{host.engine.containers[name].id}/json"
+    return sum(path in line for line in host.server.api.requests)
+
+
+def test_a_stopped_container_is_inspected_twice_after_the_routers_return(launched):
+    launched.docker.run("db", "shop")
+    launched.docker.stop("db")
+    launched.wait(75)
+    launched.server.api.requests.clear()
+    launched.stop_router()
+    launched.start_router()
+    launched.wait(75)
+    assert count_inspections(launched, "db") == 2
+
+
+def test_an_unnamed_container_that_has_never_run_is_not_inspected_for_a_failed_start(launched):
+    for name in ("db", "eager_turing"):
+        launched.docker.create(name, "shop")
+    launched.server.api.requests.clear()
+    launched.wait(75)
+    assert count_inspections(launched, "db") > 0
+    assert count_inspections(launched, "eager_turing") == 0
+
+
+def test_a_new_network_takes_one_list_of_the_stopped_containers(launched, mocker):
+    list_down = mocker.spy(reconnection, "_list_down")
+    launched.create_network("blog", subnet="10.49.0.0/24")
+    launched.wait(3)
+    assert list_down.call_count == 1
 
 
 def test_a_fixed_address_is_reserved_on_a_network_that_has_got_the_name_of_another(launched):

@@ -11,6 +11,7 @@ from weave_cli.base.errors import HostError, RouterError
 from weave_cli.base.settings import read_settings
 from weave_cli.local.router_call import call_router
 from weave_cli.net.addresses import parse_cidr
+from weave_cli.router import assembly
 from weave_cli.router.http import access, server, status_page, subsystem
 from weave_cli.router_api.network_calls import accept_network
 from weave_cli.router_api.sync import RouterClient, RouterStartingError
@@ -136,6 +137,17 @@ async def test_a_command_waits_until_the_router_is_ready(mesh):
     assert not (await asyncio.to_thread(RouterClient(host.api).read_report))["Ready"]
     await host.finish_start()
     assert (await reading)["Ready"]
+
+
+async def test_polling_a_starting_router_builds_no_report(mesh, mocker):
+    (host,) = mesh.add_hosts(1)
+    host.may_finish_start.clear()
+    await host.start()
+    make_report = mocker.spy(assembly, "make_report")
+    assert not await asyncio.to_thread(RouterClient(host.api).is_ready)
+    assert make_report.call_count == 0
+    await host.finish_start()
+    assert await asyncio.to_thread(RouterClient(host.api).is_ready)
 
 
 async def test_a_command_sees_a_router_whose_start_takes_long(mesh, monkeypatch):
