@@ -90,13 +90,16 @@ def _list_networks(client: Docker, drivers: Collection[str]) -> Sequence[WeaveNe
 
 def find_our_network(client: Docker, network_id: str) -> WeaveNetwork | None:
     """Return a network of weave; None if it does not exist or uses another driver."""
-    return next(iter(_read_networks(client, [network_id], PLUGIN_DRIVERS)), None)
+    return next(iter(_read_networks(client, [network_id], PLUGIN_DRIVERS, {"network": network_id})), None)
 
 
-def _read_networks(client: Docker, ids: Iterable[str], drivers: Collection[str]) -> Sequence[WeaveNetwork]:
+def _read_networks(
+    client: Docker, ids: Iterable[str], drivers: Collection[str], filters: Mapping[str, str] | None = None
+) -> Sequence[WeaveNetwork]:
+    """Inspect the networks. `filters` limit the list of containers, and must match all of theirs."""
     inspected = (lookup.inspect_network(client, network_id) for network_id in ids)
     networks = [details for details in inspected if details is not None and details["Driver"] in drivers]
-    members = _map_members(client) if networks else {}
+    members = _map_members(client, filters) if networks else {}
     return tuple(
         WeaveNetwork(
             id=details["Id"],
@@ -119,10 +122,10 @@ def list_stopped(client: Docker, network: NetworkDetails) -> tuple[str, ...]:
     return _select_stopped(_map_members(client), network)
 
 
-def _map_members(client: Docker) -> Mapping[str, Mapping[str, str]]:
+def _map_members(client: Docker, filters: Mapping[str, str] | None = None) -> Mapping[str, Mapping[str, str]]:
     """Map each network's ID to the names of the containers that need it, by their IDs."""
     members: dict[str, dict[str, str]] = defaultdict(dict)
-    for row in list_container_rows(client, all=True):
+    for row in list_container_rows(client, all=True, filters=filters):
         # After a crash, Docker can list a removed one without a name.
         if row.get("State") != "removing" and (name := read_row_name(row)):
             for endpoint in read_endpoints(row):

@@ -26,3 +26,13 @@ def test_containers_are_listed_once_for_all_networks(mocker) -> None:
     found = networks.list_our_networks(engine.client)
     assert {network.name: network.stopped for network in found} == {f"net{n}": (f"db{n}",) for n in range(5)}
     assert listing.call_count == 1
+
+
+def test_reading_one_network_lists_only_its_containers(mocker) -> None:
+    engine = FakeEngine()
+    for name in ("shop", "blog"):
+        engine.add(f"{name}-db", is_running=False, member_of=engine.add_network(name, "weavemesh").id)
+    listing = mocker.spy(networks, "list_container_rows")
+    network = networks.find_our_network(engine.client, "network-shop")
+    assert network is not None and network.stopped == ("shop-db",)
+    assert len(listing.spy_return) == 1
