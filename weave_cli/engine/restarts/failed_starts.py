@@ -29,6 +29,7 @@ from weave_cli.engine.api_types import ContainerDetails, ContainerHostConfig, Co
 from weave_cli.engine.connection.client import Docker, docker_errors
 from weave_cli.engine.container_values import has_restart_policy, read_endpoints, read_networks, read_row_name
 from weave_cli.engine.lookup import inspect_container, inspect_rows, list_container_rows
+from weave_cli.engine.network_references import read_mode
 from weave_cli.engine.restarts.dependencies import Dependencies, read_dependencies
 from weave_cli.engine.restarts.plugin_handshake import ACTIVATE, IS_STOPPING
 
@@ -146,12 +147,15 @@ def list_failed(
 
 def list_failed_dependents(client: Docker) -> Iterator[FailedContainer]:
     """Yield the containers that failed to start because one that they need was down, oldest first."""
-    rows = _list_rows(client, "exited")
-    # A failed start sets another exit status.
-    candidates = (row for row in rows if not (row.get("Status") or "").startswith("Exited (0)"))
+    candidates = filter(_may_have_failed, _list_rows(client, "exited"))
     for details in inspect_rows(client, candidates).details:
         if _has_error(details, _NEEDED_STOPPED):
             yield _to_failed(details)
+
+
+def _may_have_failed(row: ContainerRow) -> bool:
+    """A failed start sets another exit status than 0, but a sidecar's failed restart keeps the last one."""
+    return not (row.get("Status") or "").startswith("Exited (0)") or read_mode(row).startswith("container:")
 
 
 def _list_rows(client: Docker, *statuses: str) -> Sequence[ContainerRow]:

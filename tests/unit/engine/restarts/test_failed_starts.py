@@ -215,6 +215,18 @@ def test_a_container_that_docker_cannot_inspect_hides_no_others(api: FakeDockerA
         assert [container.name for container in list_failed_dependents(client)] == ["db"]
 
 
+@pytest.mark.parametrize(("mode", "is_inspected"), [("container:app", True), ("bridge", False)])
+def test_after_an_orderly_exit_only_sidecars_can_have_failed(
+    api: FakeDockerApi, mode: str, is_inspected: bool
+) -> None:
+    details = add_stopped(api, "1.51", mode, {})
+    row = {"Id": details["Id"], "Status": "Exited (0) 2 seconds ago", "HostConfig": {"NetworkMode": mode}}
+    details.update(failed_container("cannot join network of a non running container: app"))
+    api.responses["/containers/json"] = [row]
+    with closing(open_docker(api.settings())) as client:
+        assert [container.name for container in list_failed_dependents(client)] == ["db"] * is_inspected
+
+
 @pytest.mark.parametrize("others", [{"db": {"NetworkID": "e" * 64}}, {"db": {"NetworkID": ""}}, {}])
 def test_names_that_look_like_ids_remain_names(api: FakeDockerApi, others: dict[str, Any]) -> None:
     details = add_stopped(api, "1.51", "db", {**REMOVED, "Aliases": ["cc", "c" * 12]})
