@@ -15,7 +15,7 @@ from weave_cli.base.host_files import on_host, read_small_file, real_host_path
 from weave_cli.base.settings import host_root
 from weave_cli.cli.doctor.checks.second_copies import list_compose_files
 from weave_cli.cli.doctor.context import CheckContext
-from weave_cli.cli.place import sections
+from weave_cli.cli.place import former_format, sections
 from weave_cli.cli.place.compose import HOSTS_KEY, Compose, ProjectError
 from weave_cli.cli.place.project import take_outline
 from weave_cli.diagnosis.findings import Finding, note, warning
@@ -68,8 +68,16 @@ def _check_placed(placement: Placement, peer: str) -> Iterator[Finding]:
         elif host_root() is None:
             files = source.files if sections.has_content(own) else source.files[:-1]
             compose = Compose(project, source.env_files, source.directory)
-            if take_outline(compose.read_declared(files, {override: own})) != source.outline:
+            texts = {override: own, **_hide_guard(source.files[0])}
+            if take_outline(compose.read_declared(files, texts)) != source.outline:
                 yield _explain(project, source.directory, "has changed since it was placed here")
+
+
+def _hide_guard(path: str) -> dict[str, str]:
+    """Read the project's file as `weave place` does, which leaves a committed guard in it."""
+    text = _read_text(path)
+    unguarded = former_format.remove_guard(path, text)
+    return {} if unguarded == text else {path: unguarded}
 
 
 def _declares_hosts(path: str) -> bool:
