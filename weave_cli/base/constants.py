@@ -67,6 +67,8 @@ RUN_LABEL: Final = "works.weave.run"
 SHARED_LABEL: Final = "works.weave.network"
 #: `api.shop._nearest.weave.local` is like `api.shop.weave.local`, but prefers the replicas on the same host.
 NEAREST_LABEL: Final = "_nearest"
+#: `db._placed.shop` is an alias that only the `db` of project `shop` has. It is for Docker, not for weaveDNS.
+PLACED_INFIX: Final = "._placed."
 #: Compose sets this on the containers and networks of a project.
 PROJECT_LABEL: Final = "com.docker.compose.project"
 #: On the containers of a placed Compose project. Its value names the project and the host.

@@ -190,6 +190,9 @@ def check_foreign_database(near: LabHost, far: LabHost) -> None:
     script = "for i in 1 2 3 4 5 6 7 8; do wget -qO- api/hostname; done | sort -u"
     local = near.run("docker exec placement-api-1 hostname")
     assert near.run(f"docker exec placement-web-1 sh -c '{script}'") == local
+    # The final dot turns the search domains off, which nginx does not use either.
+    found = near.run("docker exec placement-web-1 sh -c 'nslookup -type=a db. | grep ^Address | tail -n1'")
+    assert found.split()[-1] == far.run("docker exec placement-db-1 hostname -i")
 
 
 def check_undo(near: LabHost, far: LabHost) -> None:

@@ -32,11 +32,13 @@ _SUBNET = [{"Subnet": "10.32.0.0/24"}]
     [
         {"aliases": ("api", "a.b", "0123456789ab", "box")},  # Docker 20.10
         {"aliases": ("api", "a.b"), "dns_names": ("web", "api", "a.b", "0123456789ab", "box")},
+        {"aliases": ("api", "a.b", "api._placed.shop", "0123456789ab", "box")},
     ],
 )
 async def test_record_has_dockers_names_and_those_for_the_domain(fields: dict[str, Any]) -> None:
     async with running_registrar() as host:
         labels, links = {"com.docker.compose.service": "api"}, ("db:sql", "/cache:/web/redis", "x:x", "y")
+        links += ("db._placed.shop:db", "mq._placed.shop:queue")
         web, record = await start(host, labels=labels, health="starting", links=links, **fields)
         endpoint = EndpointRecord(
             network_id="name:net",
@@ -44,7 +46,7 @@ async def test_record_has_dockers_names_and_those_for_the_domain(fields: dict[st
             addresses=(parse_address("10.32.0.1"),),
             names=("web", "api", "a.b", "0123456789ab", "box"),
             interface=host_link("net-web"),
-            links=(("sql", "db"), ("redis", "cache")),
+            links=(("sql", "db"), ("redis", "cache"), ("queue", "mq")),
         )
         names = (DomainNames(endpoint.addresses[0], names=("web", "a.b.")),)
         assert record == ContainerRecord(

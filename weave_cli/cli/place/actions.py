@@ -167,7 +167,14 @@ def _plan_override(
         networks=networks,
         local={each.key for each in survey.networks} - {each.key for each in networks},
         lists={
-            name: plan_names(name, project.services, () if name in away else away, zones, survey.resolver)
+            name: plan_names(
+                name,
+                project.services,
+                () if name in away else away,
+                zones,
+                survey.resolver,
+                project=project.name,
+            )
             for name in project.services
         },
         with_data={

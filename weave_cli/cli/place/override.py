@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple
 from weave_cli.base.constants import PLACEMENT_LABEL
 from weave_cli.cli.place.compose import Config, ProjectError, count_replicas, list_partners, list_services
 from weave_cli.cli.place.networks import Network, derive_name
+from weave_cli.cli.place.resolvers import list_aliases, qualify_name
 from weave_cli.cli.place.sections import OWN_KEY
 from weave_cli.cli.place.yaml_edits import Changes, Document
 from weave_cli.router_api.placements import Placement, make_owner_label
@@ -116,7 +117,9 @@ class Override(NamedTuple):
             settings |= self._plan_marker(service)
         else:
             if joined := service.get("networks"):
-                settings["networks"] = {self._rename(key): values for key, values in joined.items()}
+                settings["networks"] = {
+                    self._rename(key): self._add_aliases(name, values) for key, values in joined.items()
+                }
             settings |= {
                 key: values for key, values in self.lists[name].items() if values != service.get(key)
             }
@@ -127,6 +130,16 @@ class Override(NamedTuple):
         elif "image" not in service and "build" in service:
             settings["build"] = {}
         return settings | self._plan_dependencies(name, service)
+
+    def _add_aliases(self, name: str, values: Config | None) -> Config | None:
+        """Add the targets of the project's links to a service's settings for one network."""
+        links = (link for lists in self.lists.values() for link in lists.get("external_links", ()))
+        targets = {link.partition(":")[0] for link in links}
+        names = list_aliases(name, values)
+        qualified = (qualify_name(alias, self.placement.project) for alias in names)
+        if self._is_here(name) and (added := [alias for alias in qualified if alias in targets]):
+            return {**(values or {}), "aliases": list(dict.fromkeys([*names[1:], *added]))}
+        return values
 
     def _plan_replicas(self, name: str, service: Config) -> _Settings:
         """An override that was written by hand has 0 for the services of other hosts."""

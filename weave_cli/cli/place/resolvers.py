@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from weave_cli.attach.dns import get_dns_address
-from weave_cli.base.constants import MESH_NETWORK, NEAREST_LABEL
+from weave_cli.base.constants import NEAREST_LABEL, PLACED_INFIX
 from weave_cli.base.errors import HostError
 from weave_cli.base.settings import Settings
 from weave_cli.cli.dns_default.resolver_options import has_ndots
@@ -68,6 +68,8 @@ def plan_names(
     away: Collection[str],
     zones: Mapping[str, Zone],
     host: HostResolver,
+    *,
+    project: str,
 ) -> dict[str, list[str]]:
     """Return a service's new lists. away: the services that it must find on other hosts. zones: by key."""
     service = services[name]
@@ -79,14 +81,12 @@ def plan_names(
             f"Docker gives containers the name server {host.bypassed}, which weaveDNS would bypass",
             hint="Run 'weave dns-default enable', so that weaveDNS forwards to it.",
         )
-    # With Docker's ndots:0, musl ignores search domains, and Docker answers first, from any local network.
     is_on_other_network = not all(key in joined and joined[key].is_own for key in service["networks"])
     has_remote = any(not joined.keys().isdisjoint(services[other].get("networks", ())) for other in away)
     own = service.get("dns", [])
     inner = [zone for zone in zones.values() if zone.server in own]
-    asks_weave = not own or host.address in own or bool(inner)
-    searches_first = host.is_limited or (is_on_other_network and has_remote and asks_weave)
-    search = _list_domains(list(joined.values()), host, searches_first=searches_first)
+    domain = f"{NEAREST_LABEL}.{host.domain}" if host.is_limited else host.domain
+    search = [f"{zone.network}.{domain}" for zone in joined.values() if zone.is_own]
     lists = {"dns_search": [*search, *service.get("dns_search", host.search)]} if search else {}
     if all(key in joined and joined[key].is_internal for key in service["networks"]):
         lists["dns"] = [_choose_internal(name, [services[other] for other in away], joined).server, *own]
@@ -98,21 +98,50 @@ def plan_names(
             hint=f"Place both on one host. Or add {host.address} to its dns: weaveDNS then answers first, and"
             " sends public names to the host's name servers.",
         )
-    if searches_first and not has_ndots(options := service.get("dns_opt", host.options)):
-        lists["dns_opt"] = [*options, "ndots:1"]
-    if links := [link for link in service.get("links", ()) if ":" in link and link.partition(":")[0] in away]:
+    if host.is_limited and not has_ndots(options := service.get("dns_opt", host.options)):
+        lists["dns_opt"] = [*options, "ndots:1"]  # with Docker's ndots:0, musl ignores search domains
+    links = [link for link in service.get("links", ()) if ":" in link and link.partition(":")[0] in away]
+    if is_on_other_network and has_remote and not host.is_limited:
+        links = _pin_names(service, services, away, project)
+    if links:
         lists["external_links"] = [*service.get("external_links", ()), *links]
     return {key: list(dict.fromkeys(values)) for key, values in lists.items()}
 
 
-def _list_domains(zones: Sequence[Zone], host: HostResolver, *, searches_first: bool) -> list[str]:
-    """With `ndots`, Docker forwards no short name, so the domains must cover all that weaveDNS would find."""
-    own = [zone.network for zone in zones if zone.is_own]
-    if not searches_first:
-        return [f"{network}.{host.domain}" for network in own]
-    external = [] if host.is_limited else [zone.network for zone in zones if not zone.is_own]
-    domains = [f"{network}.{NEAREST_LABEL}.{host.domain}" for network in (*own, *external)]
-    return domains + [host.domain] * (MESH_NETWORK in external)
+def list_aliases(name: str, settings: Config | None) -> list[str]:
+    """Return the names of a service on one network, given its settings for that network."""
+    return [name, *(settings or {}).get("aliases", ())]
+
+
+def qualify_name(name: str, project: str) -> str:
+    return f"{name}{PLACED_INFIX}{project}"
+
+
+def _pin_names(
+    service: Config, services: Mapping[str, Config], away: Collection[str], project: str
+) -> list[str]:
+    """Return links that keep Docker from answering with a local container of another project.
+
+    Docker looks up a link's target instead of its name. Only the project's containers have that target as an
+    alias, and if none is on this host, Docker asks weaveDNS for the name. `ndots` and a search domain would
+    fail for programs such as nginx, which ignore search domains.
+    """
+    targets = {
+        alias: alias
+        for name, other in services.items()
+        for key, settings in other.get("networks", {}).items()
+        if key in service["networks"]
+        for alias in list_aliases(name, settings)
+    }
+    for link in service.get("links", ()):
+        target, _, alias = link.partition(":")
+        if target in away:
+            targets[alias or target] = target
+        else:
+            targets.pop(alias or target, None)
+    for link in service.get("external_links", ()):
+        targets.pop(link.rpartition(":")[2], None)
+    return [f"{qualify_name(target, project)}:{alias}" for alias, target in targets.items()]
 
 
 def _choose_internal(name: str, away: Sequence[Config], joined: Mapping[str, Zone]) -> Zone:

@@ -67,7 +67,7 @@ def test_aliases_addresses_and_local_and_external_networks_stay():
     values = {"aliases": ["www"], "ipv4_address": "172.20.0.5"}
     networks = {"lan": {"name": "shop_lan"}, "proxy": {"name": "traefik", "external": True}}
     web = {"networks": {"default": values, "lan": None, "proxy": None}}
-    text = render(web=web, networks=networks, local={"lan"})
+    text = render(["web", "db"], web, networks=networks, local={"lan"})
     assert text["services"]["web"]["networks"] == {
         "placed-default": values,
         "lan": "null",
@@ -75,6 +75,18 @@ def test_aliases_addresses_and_local_and_external_networks_stay():
     }
     assert text["networks"]["placed-proxy"]["name"] == "traefik"
     assert "lan" not in text["networks"]
+
+
+def test_the_services_of_this_host_have_the_targets_of_pinned_names_as_aliases():
+    web = {"networks": {"default": {"aliases": ["www"]}, "lan": None}}
+    text = render(web=web, db={"volumes": []}, networks={"lan": {"name": "shop_lan"}}, local={"lan"})
+    web, db = (text["services"][name] for name in ("web", "db"))
+    assert web["external_links"] == [f"{name}._placed.shop:{name}" for name in ("web", "www", "db")]
+    assert web["networks"] == {
+        "placed-default": {"aliases": ["www", "web._placed.shop", "www._placed.shop"]},
+        "lan": {"aliases": ["web._placed.shop"]},
+    }
+    assert db["networks"] == {"placed-default": "null"}
 
 
 def test_a_network_may_have_the_key_elsewhere():

@@ -9,18 +9,23 @@ from weave_cli.cli.place.resolvers import Zone, plan_names
 _ZONES = {
     "default": Zone("shop", is_own=True, server="10.48.0.0"),
     "edge": Zone("edge", is_own=False),
-    "auto": Zone("weave", is_own=False),
     "a": Zone("shop-a", is_own=True, server="10.48.1.0", is_internal=True),
     "b": Zone("shop-b", is_own=True, server="10.48.2.0", is_internal=True),
 }
 _NEAREST = "shop._nearest.weave.local"
 _LIMITED = HOST._replace(is_limited=True)
 _BRIDGED = {"networks": ["default", "bridge"], "away": ["api"]}
+_PINNED = ["web._placed.shop:web", "api._placed.shop:api", "v1._placed.shop:v1"]
 
 
-def plan(host=HOST, away=("db",), **web):
-    others = {"db": {"networks": ["b"]}, "mq": {"networks": ["a"]}, "api": {"networks": ["default"]}}
-    return plan_names("web", {"web": {"networks": ["default", "edge"], **web}, **others}, away, _ZONES, host)
+def plan(host=HOST, away=("db",), networks=("default", "edge"), **web):
+    services = {
+        "web": {"networks": dict.fromkeys(networks), **web},
+        "db": {"networks": {"b": None}},
+        "mq": {"networks": {"a": None}},
+        "api": {"networks": {"default": {"aliases": ["v1"]}}},
+    }
+    return plan_names("web", services, away, _ZONES, host, project="shop")
 
 
 def test_a_service_gets_weave_dns_with_a_fallback_and_searches_only_its_own_networks():
@@ -30,30 +35,37 @@ def test_a_service_gets_weave_dns_with_a_fallback_and_searches_only_its_own_netw
 
 
 @cases(
-    ("case", "search", "options"),
+    ("case", "options"),
     {
-        "only its own network": ({"networks": ["default"], "away": ["api"]}, ["shop.weave.local"], None),
-        "a bridge, and nothing remote": ({**_BRIDGED, "away": []}, ["shop.weave.local"], None),
-        "a bridge": (_BRIDGED, [_NEAREST], ["ndots:1"]),
-        "an external network": ({"away": ["api"]}, [_NEAREST, "edge._nearest.weave.local"], ["ndots:1"]),
-        "the automatic network": (
-            {"networks": ["default", "auto"], "away": ["api"]},
-            [_NEAREST, "weave._nearest.weave.local", "weave.local"],
-            ["ndots:1"],
-        ),
-        "a limited host": ({"host": _LIMITED}, [_NEAREST], ["ndots:1"]),
-        "its own options": ({**_BRIDGED, "dns_opt": ["rotate"]}, [_NEAREST], ["rotate", "ndots:1"]),
-        "its own ndots": ({**_BRIDGED, "dns_opt": ["ndots:2"]}, [_NEAREST], None),
-        "the host's options": (
-            {"host": _LIMITED._replace(options=["edns0"])},
-            [_NEAREST],
-            ["edns0", "ndots:1"],
-        ),
+        "no options": ({}, ["ndots:1"]),
+        "its own options": ({"dns_opt": ["rotate"]}, ["rotate", "ndots:1"]),
+        "its own ndots": ({"dns_opt": ["ndots:2"]}, None),
+        "the host's options": ({"host": _LIMITED._replace(options=["edns0"])}, ["edns0", "ndots:1"]),
     },
 )
-def test_ndots_is_set_where_another_projects_container_could_answer_first(case, search, options):
+def test_a_limited_host_searches_first(case, options):
+    lists = plan(**{"host": _LIMITED, **_BRIDGED, **case})
+    assert (lists["dns_search"], lists.get("dns_opt")) == ([_NEAREST, "lan"], options)
+    assert "external_links" not in lists
+
+
+@cases(
+    ("case", "links"),
+    {
+        "only its own network": ({"networks": ["default"], "away": ["api"]}, []),
+        "a bridge, and nothing remote": ({**_BRIDGED, "away": []}, []),
+        "a bridge": (_BRIDGED, _PINNED),
+        "an external network": ({"away": ["api"]}, _PINNED),
+        "a link to another host": ({**_BRIDGED, "links": ["api:app"]}, [*_PINNED, "api._placed.shop:app"]),
+        "a link that has a service's name": ({**_BRIDGED, "links": ["mq:v1"]}, _PINNED[:2]),
+        "an external link that has one": ({**_BRIDGED, "external_links": ["x:v1"]}, ["x:v1", *_PINNED[:2]]),
+    },
+)
+def test_names_are_pinned_where_another_projects_container_could_answer_first(case, links):
+    """With `ndots`, Docker would not forward the short names that nginx asks for."""
     lists = plan(**case)
-    assert (lists["dns_search"], lists.get("dns_opt")) == ([*search, "lan"], options)
+    assert lists.get("external_links", []) == links
+    assert (lists["dns_search"], lists.get("dns_opt")) == (["shop.weave.local", "lan"], None)
 
 
 def test_a_services_own_name_server_is_bypassed_only_on_request():
