@@ -67,7 +67,7 @@ RUN_LABEL: Final = "works.weave.run"
 SHARED_LABEL: Final = "works.weave.network"
 #: `api.shop._nearest.weave.local` is like `api.shop.weave.local`, but prefers the replicas on the same host.
 NEAREST_LABEL: Final = "_nearest"
-#: `db._placed.shop` is an alias that only the `db` of project `shop` has. It is for Docker, not for weaveDNS.
+#: A link to `db._placed.shop` leads only to the `db` of project `shop`. Docker knows that name as an alias.
 PLACED_INFIX: Final = "._placed."
 #: Compose sets this on the containers and networks of a project.
 PROJECT_LABEL: Final = "com.docker.compose.project"

@@ -38,7 +38,6 @@ _SUBNET = [{"Subnet": "10.32.0.0/24"}]
 async def test_record_has_dockers_names_and_those_for_the_domain(fields: dict[str, Any]) -> None:
     async with running_registrar() as host:
         labels, links = {"com.docker.compose.service": "api"}, ("db:sql", "/cache:/web/redis", "x:x", "y")
-        links += ("db._placed.shop:db", "mq._placed.shop:queue")
         web, record = await start(host, labels=labels, health="starting", links=links, **fields)
         endpoint = EndpointRecord(
             network_id="name:net",
@@ -46,7 +45,7 @@ async def test_record_has_dockers_names_and_those_for_the_domain(fields: dict[st
             addresses=(parse_address("10.32.0.1"),),
             names=("web", "api", "a.b", "0123456789ab", "box"),
             interface=host_link("net-web"),
-            links=(("sql", "db"), ("redis", "cache"), ("queue", "mq")),
+            links=(("sql", "db"), ("redis", "cache")),
         )
         names = (DomainNames(endpoint.addresses[0], names=("web", "a.b.")),)
         assert record == ContainerRecord(

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence, Set
 from typing import NamedTuple
 
+from weave_cli.base.constants import PLACED_INFIX
 from weave_cli.router.dns.records.table import NetworkContainer, RecordTable, fold_relative
 from weave_cli.router_api.compose_services import ComposeService
 from weave_cli.router_api.container_records import ContainerRecord
@@ -43,6 +44,12 @@ def is_service_name(records: RecordTable, name: str) -> bool:
     return records.services.has_name(name) or any(
         fold_relative(member.stored.record.service) == name for member in records.find_name(name)
     )
+
+
+def is_pinned(client: ContainerRecord, name: str) -> bool:
+    """Whether a link from `weave place` keeps this name, even an alias, within the client's project."""
+    links = (link for endpoint in client.endpoints for link in endpoint.links)
+    return any(PLACED_INFIX in target and fold_relative(alias) == name for alias, target in links)
 
 
 def find_own_service(records: RecordTable, name: str, client: ContainerRecord) -> OwnService | None:

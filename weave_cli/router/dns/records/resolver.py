@@ -5,11 +5,17 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Final, NamedTuple, TypeVar
 
-from weave_cli.base.constants import EXTERN_OWNER, MESH_NETWORK, NEAREST_LABEL
+from weave_cli.base.constants import EXTERN_OWNER, MESH_NETWORK, NEAREST_LABEL, PLACED_INFIX
 from weave_cli.base.peer_names import PeerName
 from weave_cli.net.dns_names import find_wildcard, split_name
 from weave_cli.net.roles import Role
-from weave_cli.router.dns.records.own_service import OwnService, find_own_service, is_service_name, select_own
+from weave_cli.router.dns.records.own_service import (
+    OwnService,
+    find_own_service,
+    is_pinned,
+    is_service_name,
+    select_own,
+)
 from weave_cli.router.dns.records.reserved_names import TASKS_PREFIX, list_reservations
 from weave_cli.router.dns.records.services import NameUse
 from weave_cli.router.dns.records.table import NetworkContainer, RecordTable, fold_relative
@@ -207,12 +213,14 @@ class NameResolver:
 
     def _depends_on_project(self, name: str, question: Question) -> bool:
         if not is_service_name(self._records, name):
-            return False
+            return any(is_pinned(member.stored.record, name) for member in self._records.find_link(name))
         # For the host, a short name that only a stopped service has may still mean a machine on the LAN.
         return not question.is_short or bool(self._records.find_name(name) or self._names.find(question.name))
 
     def _find_own_service(self, name: str, client: LazyClient) -> OwnService | None:
         record = client.get().record
+        if record and is_pinned(record, name):
+            return OwnService(record.project, ())
         if record is None or any(self._follow_links(name, client)):
             return None
         return find_own_service(self._records, name, record)
@@ -355,7 +363,10 @@ class NameResolver:
                 is_named = network in ("", fold_relative(endpoint.network_name))
                 if is_named and endpoint.interface in client.get().client.interfaces:
                     targets = (target for link, target in endpoint.links if fold_relative(link) == alias)
-                    for member in self._records.find_name(fold_relative(next(targets))):
+                    target, pin, _ = fold_relative(next(targets)).partition(PLACED_INFIX)
+                    if pin and target == alias:  # it only restricts the name to the client's project
+                        continue
+                    for member in self._records.find_name(target):
                         if member.endpoint.network_id == endpoint.network_id:
                             yield member
 

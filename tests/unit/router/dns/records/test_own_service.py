@@ -272,6 +272,16 @@ def test_other_lookups_are_unchanged(names):
     assert names.ask(start(names, _APP._replace(endpoints=linked)), "redis") == _FOREIGN
 
 
+@pytest.mark.parametrize("name", ["redis", "store"])
+def test_a_placements_link_keeps_even_an_alias_within_the_project(names, name):
+    links = ((name, "redis._placed.shop"),)
+    app = start(names, _APP._replace(endpoints=tuple(each._replace(links=links) for each in _APP.endpoints)))
+    assert names.ask(app, name) == "NXDOMAIN"
+    names.put(_REDIS._replace(service="cache"))
+    assert names.ask(app, name) == _OWN
+    assert names.ask(app, "redis.proxy") == _FOREIGN
+
+
 def test_answer_waits_for_the_record_of_the_client_and_is_not_shared(names):
     names.put(_REDIS)
     app = start(names, _APP)
