@@ -17,6 +17,7 @@ from tests.lab.helpers.checks import until
 from tests.lab.helpers.operations import report
 from tests.placements import Placement, PlacementHistory
 from weave_cli.diagnosis.address_conflicts import list_yielding
+from weave_cli.diagnosis.networks import ASK_DOCTOR
 
 _REPORT_S: Final = 90.0
 
@@ -110,10 +111,15 @@ def resolve_duplicate(duplicate: Duplicate, hosts: Iterable[LabHost]) -> None:
         until(lambda: _shows(host, duplicate.address), _REPORT_S, f"{host.name} shows {duplicate}")  # noqa: B023
     until(lambda: _have_decided(involved, duplicate.address), _REPORT_S, f"the hosts decide on {duplicate}")
     fixes = [(host, _find_fix(host, duplicate.address)) for host in involved]
-    acting = [(host, fix) for host, fix in fixes if RUN in fix or not fix.startswith("#")]
+    acting = [(host, fix) for host, fix in fixes if _has_command(fix)]
     assert len(acting) < len(fixes), f"no container may keep {duplicate.address}: {fixes}"
     for host, fix in acting:
         attempt(host, accepted(fix), timeout=_REPORT_S)
+
+
+def _has_command(fix: str) -> bool:
+    """The host that keeps the address only refers to doctor on the other one."""
+    return (RUN in fix or not fix.startswith("#")) and not fix.endswith(ASK_DOCTOR)
 
 
 def _have_decided(hosts: Iterable[LabHost], address: str) -> bool:

@@ -131,6 +131,18 @@ async def test_invalid_requests_are_refused_in_plain_text(
 
 
 @pytest.mark.parametrize(
+    ("line", "status"), [(b"HEAD /A.Echo HTTP/1.1", b"404"), (b"POST /A.Echo HTTP/9.9", b"400")]
+)
+async def test_unusual_request_lines_are_refused(tmp_path: Path, line: bytes, status: bytes) -> None:
+    async with running_server(tmp_path) as server:
+        reader, writer = await asyncio.open_unix_connection(server.path)
+        writer.write(line + b"\r\nHost: x\r\n\r\n")
+        response = await reader.read()
+        writer.close()
+        assert response.startswith(b"HTTP/1.1 " + status)
+
+
+@pytest.mark.parametrize(
     ("name", "text"),
     [
         ("Refuse", "range 10.99.0.0/16 out of bounds: 10.32.0.0/12"),
