@@ -3,6 +3,7 @@
 import asyncio
 
 from weave_cli.router.mesh.outbox import Outbox
+from weave_cli.router.wire.messages import Tag, decode_gossip
 
 
 async def test_a_single_router_wakes_up_every_two_seconds_and_little_more(mesh, monkeypatch):
@@ -22,17 +23,23 @@ async def test_a_single_router_wakes_up_every_two_seconds_and_little_more(mesh, 
     assert 120 <= len(times) <= 160
 
 
-async def test_periodic_gossip_does_not_grow_with_the_containers(mesh, monkeypatch):
-    host, _ = await mesh.launch(2, is_encrypted=True)
+def record_messages(monkeypatch):
+    """Return a list that receives the tag and the payload of each message that a router sends."""
     sent = []
     take = Outbox.take
 
     def record(*arguments):
         messages = take(*arguments)
-        sent.extend(payload for _, payload in messages)
+        sent.extend(messages)
         return messages
 
     monkeypatch.setattr(Outbox, "take", record)
+    return sent
+
+
+async def test_periodic_gossip_does_not_grow_with_the_containers(mesh, monkeypatch):
+    host, _ = await mesh.launch(2, is_encrypted=True)
+    sent = record_messages(monkeypatch)
 
     async def count_bytes(numbers):
         for number in numbers:
@@ -40,7 +47,18 @@ async def test_periodic_gossip_does_not_grow_with_the_containers(mesh, monkeypat
         await asyncio.sleep(100)
         sent.clear()
         await asyncio.sleep(300)
-        return sum(map(len, sent))
+        return sum(len(payload) for _, payload in sent)
 
     few = await count_bytes(range(1))
     assert await count_bytes(range(1, 40)) < 1.01 * few
+
+
+async def test_unchanged_networks_are_not_sent_again(mesh, monkeypatch):
+    host, _ = await mesh.launch(2, is_encrypted=True)
+    await host.create_network("shop")
+    await asyncio.sleep(100)
+    sent = record_messages(monkeypatch)
+    await asyncio.sleep(100)
+    channels = {decode_gossip(payload).channel for tag, payload in sent if tag == Tag.GOSSIP}
+    assert "topology" in channels
+    assert channels.isdisjoint({"networks", "network-hosts"})
