@@ -57,7 +57,7 @@ def place(compose: Compose, named: Set[str] | None, *, force: bool, dry_run: boo
     edits = _list_edits(survey, override)
     _try_out(survey, override)
     effects = _describe_force(change, here) if force else ()
-    for warning in (*risks, *effects, *_list_warnings(survey, networks, here)):
+    for warning in (*risks, *effects, *_list_warnings(survey, networks, here), *override.list_warnings()):
         get_output().notice(f"WARNING: {escape_line(warning)}.")
     if not dry_run:
         edits = _apply(survey, override, edits)
@@ -198,6 +198,7 @@ def _list_edits(survey: Survey, override: Override) -> Edits:
     before, after = override.render_fallbacks()
     texts = {layout.before: before, layout.after: after}
     texts[layout.override] = _render(survey, override, [BEFORE, *sources, AFTER])
+    layout.override.check_size(texts[layout.override])
     texts[layout.env] = layout.render_env()
     ours = [file.name for file in texts if file is not layout.env or (texts[file] and not layout.own_env)]
     texts |= {file: text for file, text in project.own_texts.items() if file not in texts}

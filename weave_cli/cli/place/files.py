@@ -45,6 +45,14 @@ class ProjectFile:
         except UnicodeDecodeError:
             raise ProjectError(f"{self.name} is not encoded in UTF-8", hint="Save it as UTF-8.") from None
 
+    def check_size(self, text: str) -> None:
+        """Refuse a new text that no later command could read, not even to undo the placement."""
+        if len(text.encode(errors="surrogateescape")) > _MAX_BYTES:
+            raise ProjectError(
+                f"{self.name} would be larger than {_MAX_BYTES >> 20} MiB",
+                hint="Split the project, or put fewer of its services on external networks.",
+            )
+
     def check_writable(self) -> None:
         directory = next(filter(Path.exists, self.path.parents))
         if os.statvfs(directory).f_flag & os.ST_RDONLY:

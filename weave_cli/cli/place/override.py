@@ -11,10 +11,10 @@ import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from weave_cli.base.constants import PLACEMENT_LABEL
+from weave_cli.base.constants import PLACED_INFIX, PLACEMENT_LABEL
 from weave_cli.cli.place.compose import Config, ProjectError, count_replicas, list_partners, list_services
 from weave_cli.cli.place.networks import Network, derive_name
-from weave_cli.cli.place.resolvers import list_aliases, qualify_name
+from weave_cli.cli.place.resolvers import list_names, qualify_name
 from weave_cli.cli.place.sections import OWN_KEY
 from weave_cli.cli.place.yaml_edits import Changes, Document
 from weave_cli.router_api.placements import Placement, make_owner_label
@@ -118,7 +118,7 @@ class Override(NamedTuple):
         else:
             if joined := service.get("networks"):
                 settings["networks"] = {
-                    self._rename(key): self._add_aliases(name, values) for key, values in joined.items()
+                    self._rename(key): self._add_aliases(name, service, key) for key in joined
                 }
             settings |= {
                 key: values for key, values in self.lists[name].items() if values != service.get(key)
@@ -131,15 +131,18 @@ class Override(NamedTuple):
             settings["build"] = {}
         return settings | self._plan_dependencies(name, service)
 
-    def _add_aliases(self, name: str, values: Config | None) -> Config | None:
-        """Add the targets of the project's links to a service's settings for one network."""
-        links = (link for lists in self.lists.values() for link in lists.get("external_links", ()))
-        targets = {link.partition(":")[0] for link in links}
-        names = list_aliases(name, values)
-        qualified = (qualify_name(alias, self.placement.project) for alias in names)
-        if self._is_here(name) and (added := [alias for alias in qualified if alias in targets]):
-            return {**(values or {}), "aliases": list(dict.fromkeys([*names[1:], *added]))}
+    def _add_aliases(self, name: str, service: Config, key: str) -> Config | None:
+        """Return a service's settings for one network, with the targets of the project's links."""
+        values: Config | None = service["networks"][key]
+        qualified = (qualify_name(each, self.placement.project) for each in list_names(name, service, key))
+        if self._is_here(name) and (added := list(filter(self._is_linked, qualified))):
+            values = values or {}
+            return {**values, "aliases": list(dict.fromkeys([*values.get("aliases", ()), *added]))}
         return values
+
+    def _is_linked(self, target: str) -> bool:
+        links = (link for lists in self.lists.values() for link in lists.get("external_links", ()))
+        return any(link.startswith(f"{target}:") for link in links)
 
     def _plan_replicas(self, name: str, service: Config) -> _Settings:
         """An override that was written by hand has 0 for the services of other hosts."""
@@ -211,6 +214,17 @@ class Override(NamedTuple):
             elif key not in self.local:
                 yield self._rename(key), _external(own.get(key, network["name"]))
         yield _MARKER_KEY, _external(self._marker_name)
+
+    def list_warnings(self) -> Iterator[str]:
+        """Before 5.6, Compose gives a hook no links. Only later versions show a hook's networks."""
+        for name, service in self._list_own():
+            is_pinned = any(PLACED_INFIX in link for link in self.lists[name].get("external_links", ()))
+            has_bare_hook = any("networks" not in hook for hook in service.get("pre_start", ()))
+            if self._is_here(name) and is_pinned and has_bare_hook:
+                yield (
+                    f"a pre_start hook of {name} may reach another project's container that has a service's"
+                    " name. Use Compose 5.6 or later, or write SERVICE.NETWORK in the hook"
+                )
 
     def verify(self, result: Config) -> None:
         """Raise ProjectError unless this is the placed project, and nothing else has changed."""

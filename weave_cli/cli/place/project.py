@@ -95,6 +95,7 @@ def take_outline(config: Config) -> str:
     services = {
         name: [
             *(service.get(key) for key in (HOSTS_KEY, "networks", "network_mode", "links", "dns")),
+            *([key, service[key]] for key in ("container_name", "external_links") if key in service),
             sorted(service.get("depends_on", ())),
             sorted(mount.get("source", "") for mount in service.get("volumes", ())),
         ]

@@ -82,7 +82,6 @@ def plan_names(
             hint="Run 'weave dns-default enable', so that weaveDNS forwards to it.",
         )
     is_on_other_network = not all(key in joined and joined[key].is_own for key in service["networks"])
-    has_remote = any(not joined.keys().isdisjoint(services[other].get("networks", ())) for other in away)
     own = service.get("dns", [])
     inner = [zone for zone in zones.values() if zone.server in own]
     domain = f"{NEAREST_LABEL}.{host.domain}" if host.is_limited else host.domain
@@ -101,16 +100,19 @@ def plan_names(
     if host.is_limited and not has_ndots(options := service.get("dns_opt", host.options)):
         lists["dns_opt"] = [*options, "ndots:1"]  # with Docker's ndots:0, musl ignores search domains
     links = [link for link in service.get("links", ()) if ":" in link and link.partition(":")[0] in away]
-    if is_on_other_network and has_remote and not host.is_limited:
+    if is_on_other_network and not host.is_limited:
         links = _pin_names(service, services, away, project)
     if links:
         lists["external_links"] = [*service.get("external_links", ()), *links]
     return {key: list(dict.fromkeys(values)) for key, values in lists.items()}
 
 
-def list_aliases(name: str, settings: Config | None) -> list[str]:
-    """Return the names of a service on one network, given its settings for that network."""
-    return [name, *(settings or {}).get("aliases", ())]
+def list_names(name: str, service: Config, key: str) -> list[str]:
+    """Return the names of a service on one of its networks, except those that a link cannot express."""
+    settings = service["networks"][key] or {}
+    names = [name] if settings.get("use_service_name_alias", True) else []
+    names += [*settings.get("aliases", ()), service.get("container_name", ""), service.get("hostname", "")]
+    return [each for each in names if each and ":" not in each]
 
 
 def qualify_name(name: str, project: str) -> str:
@@ -125,13 +127,16 @@ def _pin_names(
     Docker looks up a link's target instead of its name. Only the project's containers have that target as an
     alias, and if none is on this host, Docker asks weaveDNS for the name. `ndots` and a search domain would
     fail for programs such as nginx, which ignore search domains.
+
+    The services of this host need links too: Docker searches a weave network last, because it has no gateway.
     """
     targets = {
-        alias: alias
+        spelling: alias
         for name, other in services.items()
-        for key, settings in other.get("networks", {}).items()
+        for key in other.get("networks", ())
         if key in service["networks"]
-        for alias in list_aliases(name, settings)
+        for alias in list_names(name, other, key)
+        for spelling in (alias, alias.lower())  # Docker ignores the case of names, but not that of links
     }
     for link in service.get("links", ()):
         target, _, alias = link.partition(":")

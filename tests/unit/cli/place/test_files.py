@@ -82,6 +82,9 @@ def test_the_size_is_limited():
     ProjectFile("limit")
     with pytest.raises(ProjectError, match="larger than 1 MiB"):
         ProjectFile("large")
+    ProjectFile("new").check_size("#" * 2**20)
+    with pytest.raises(ProjectError, match="would be larger than 1 MiB"):
+        ProjectFile("new").check_size("#" * (2**20 + 1))
 
 
 @pytest.mark.parametrize(("flags", "reason"), [(os.ST_RDONLY, "read-only"), (0, "no permission")])

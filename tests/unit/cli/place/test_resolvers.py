@@ -29,8 +29,9 @@ def plan(host=HOST, away=("db",), networks=("default", "edge"), **web):
 
 
 def test_a_service_gets_weave_dns_with_a_fallback_and_searches_only_its_own_networks():
-    assert plan() == {"dns": ["172.17.0.1", "192.0.2.53"], "dns_search": ["shop.weave.local", "lan"]}
-    assert plan(**plan()) == plan()
+    lists = plan()
+    assert (lists["dns"], lists["dns_search"]) == (["172.17.0.1", "192.0.2.53"], ["shop.weave.local", "lan"])
+    assert lists | plan(**lists) == lists
     assert plan(networks=["bridge"]) == {}
 
 
@@ -53,7 +54,7 @@ def test_a_limited_host_searches_first(case, options):
     ("case", "links"),
     {
         "only its own network": ({"networks": ["default"], "away": ["api"]}, []),
-        "a bridge, and nothing remote": ({**_BRIDGED, "away": []}, []),
+        "a bridge, and nothing remote": ({**_BRIDGED, "away": []}, _PINNED),
         "a bridge": (_BRIDGED, _PINNED),
         "an external network": ({"away": ["api"]}, _PINNED),
         "a link to another host": ({**_BRIDGED, "links": ["api:app"]}, [*_PINNED, "api._placed.shop:app"]),
@@ -66,6 +67,32 @@ def test_names_are_pinned_where_another_projects_container_could_answer_first(ca
     lists = plan(**case)
     assert lists.get("external_links", []) == links
     assert (lists["dns_search"], lists.get("dns_opt")) == (["shop.weave.local", "lan"], None)
+
+
+@cases(
+    ("other", "links"),
+    {
+        "a container's name": ({"container_name": "pg"}, ["db._placed.shop:db", "pg._placed.shop:pg"]),
+        "a hostname in upper case": (
+            {"hostname": "PG"},
+            ["db._placed.shop:db", "PG._placed.shop:PG", "PG._placed.shop:pg"],
+        ),
+        "an alias that Docker rejects in a link": (
+            {"networks": {"default": {"aliases": ["db:5432"]}}},
+            ["db._placed.shop:db"],
+        ),
+        "a service that gives up its name": (
+            {"networks": {"default": {"use_service_name_alias": False}}},
+            [],
+        ),
+    },
+)
+def test_the_pinned_names_are_those_that_docker_gives_a_service(other, links):
+    services = {
+        "web": {"networks": {"default": None, "bridge": None}},
+        "db": {"networks": {"default": None}, **other},
+    }
+    assert plan_names("web", services, ["db"], _ZONES, HOST, project="shop")["external_links"][1:] == links
 
 
 def test_a_services_own_name_server_is_bypassed_only_on_request():
@@ -88,4 +115,5 @@ def test_of_two_internal_networks_the_one_with_the_remote_services_answers():
 
 
 def test_the_alias_of_a_link_to_another_host_is_kept():
-    assert plan(links=["db:sql", "db", "api:app"], external_links=["x"])["external_links"] == ["x", "db:sql"]
+    lists = plan(networks=["default"], links=["db:sql", "db", "api:app"], external_links=["x"])
+    assert lists["external_links"] == ["x", "db:sql"]

@@ -32,6 +32,12 @@ def read_config(text):
             ["project shop has changed since it was placed here"],
             id="a new service",
         ),
+        *(
+            pytest.param(
+                f"{_PROJECT}    {line}\n", ["project shop has changed since it was placed here"], id=line
+            )
+            for line in ("container_name: www", "external_links: [sql]")
+        ),
     ],
 )
 def test_only_a_changed_project_must_be_placed_again(tmp_path, monkeypatch, text, problems):
