@@ -55,7 +55,7 @@ class LanMembers:
             self.check_again()
 
     async def run(self) -> None:
-        """Forget the networks whose last container on a LAN is gone, forever."""
+        """Compare the recorded networks with Docker's containers after each change, forever."""
         while True:
             await self._wake.wait()
             await asyncio.sleep(_DEBOUNCE_S)
@@ -63,8 +63,7 @@ class LanMembers:
             known = self._networks  # Docker's response may be too old for a network that is added meanwhile
             with suppress(DockerError):  # Docker's return wakes this task
                 members = await self._docker.call(map_multicast_lan_members)
-                emptied = known - _list_networks(members)
-                self._save(self._networks - emptied)
+                self._save((self._networks - known) | _list_networks(members))
 
     async def may_include(self, network_id: str, endpoint_id: str) -> bool:
         """Whether the endpoint's container is on a LAN; without Docker, whether any of its network was."""
@@ -76,6 +75,8 @@ class LanMembers:
         self._save(observation.networks)
         if observation.container:
             log.info("container %s gets no multicast route: it is also on a LAN", observation.container)
+            # Until Docker has connected the container, its list lacks this network, and a check may drop it.
+            asyncio.get_running_loop().call_later(_DEBOUNCE_S, self._wake.set)
         return observation.container is not None
 
     async def _ask_docker(self, network_id: str, endpoint_id: str) -> _Observation | None:

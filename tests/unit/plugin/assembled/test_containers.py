@@ -97,6 +97,26 @@ def test_a_container_on_a_lan_keeps_its_multicast_there(host, monkeypatch):
     assert not starts_without_route_while_docker_is_silent()
 
 
+def test_a_check_during_a_connect_does_not_forget_the_container_on_a_lan(host, monkeypatch):
+    host.launch()
+    host.create_network("shop", options={MULTICAST_FALLBACK_OPTION: "true"})
+    host.docker.create_network("lan", "macvlan", "192.0.2.0/24", address_driver="default")
+    host.docker.run("player", "lan")
+    host.docker.run("other", "shop")
+    host.docker.remove("other")  # causes a check two seconds later
+    host.wait(1)
+    host.docker.connect("shop", "player")
+    with monkeypatch.context() as patches:
+        patches.setattr(lan_members, "map_multicast_lan_members", early_list := Mock(return_value={}))
+        host.wait(1.5)
+    assert early_list.called
+
+    host.wait(5)
+    monkeypatch.setattr(lan_members, "_observe", Mock(side_effect=DockerError("Docker is starting")))
+    host.docker.run("web", "shop")
+    assert not host.kernel.links[host_link(host.docker.endpoint("web", "shop")["EndpointID"])].routes
+
+
 def test_addresses_and_names_are_corrected_when_the_router_or_docker_returns(host):
     host.launch()
     host.docker.run("web")
