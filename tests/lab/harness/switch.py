@@ -23,7 +23,8 @@ class Switch:
         subprocess.run(["ip", "netns", "add", self.namespace], check=True)
         self._batch(
             "link set lo up",
-            f"link add br0 mtu {mtu} type bridge forward_delay 0",
+            # Without an address of its own, a bridge takes the lowest of its ports, which come and go.
+            f"link add br0 address {self.hardware_address(254)} mtu {mtu} type bridge forward_delay 0",
             "link set br0 up",
             f"addr add {subnet}.254/24 dev br0",
             f"addr add {self.address6(254)}/64 dev br0 nodad",

@@ -176,7 +176,8 @@ def test_a_power_cut_ends_everything_and_keeps_the_disk(host: LabHost) -> None:
     assert host.run("ls /run/lost /tmp/lost 2>/dev/null || true") == ""
 
 
-def test_rebooted_host_keeps_its_mac_address(two_hosts: TwoHosts) -> None:
+def test_a_reboot_changes_no_mac_address(lab: Lab, two_hosts: TwoHosts) -> None:
+    """Otherwise, stale ARP entries would lose packets for 8 s."""
     host1, other = two_hosts
     assert reaches(host1, other)
     known = host1.run(f"ip neighbour show to {other.ip} | grep -o 'lladdr .*' | cut -d' ' -f2")
@@ -184,6 +185,9 @@ def test_rebooted_host_keeps_its_mac_address(two_hosts: TwoHosts) -> None:
     assert not reaches(host1, other)
     other.boot()
     assert known == other.run("cat /sys/class/net/eth0/address")
+    gateway = lab.switch.address(254)
+    entry = host1.run(f"ping -c 1 {gateway} >/dev/null && ip neighbour show to {gateway}")
+    assert lab.switch.hardware_address(254) in entry
     assert reaches(host1, other)
 
 
