@@ -33,6 +33,8 @@ from tests.lab.compose.placed_project import (
 from tests.lab.harness.hosts import Lab, LabHost
 from tests.lab.helpers.checks import until
 from tests.lab.helpers.operations import at_once, report
+from tests.unit.cli.place.helpers import HOST
+from weave_cli.cli.place.resolvers import Zone, plan_names
 
 __all__ = ["pair"]
 
@@ -185,7 +187,8 @@ def check_foreign_database(near: LabHost, far: LabHost) -> None:
     near.run("docker run -d --init --net proxy --network-alias db -h foreign busybox httpd -f -h /etc")
     text = DECLARED.replace("[db]\n", "[db]\n    networks: [default, proxy]\n")
     text = add(text, f"  api: {_SERVICE}, x-weave-hosts: [host1, host2]}}")
-    deploy((near, far), text + "networks:\n  proxy: {external: true}\n")
+    text += "networks:\n  proxy: {external: true}\n"
+    deploy((near, far), text)
     wait_for_copies(near, "api", 2)
     script = "for i in 1 2 3 4 5 6 7 8; do wget -qO- api/hostname; done | sort -u"
     local = near.run("docker exec placement-api-1 hostname")
@@ -193,6 +196,17 @@ def check_foreign_database(near: LabHost, far: LabHost) -> None:
     # The final dot turns the search domains off, which nginx does not use either.
     found = near.run("docker exec placement-web-1 sh -c 'nslookup -type=a db. | grep ^Address | tail -n1'")
     assert found.split()[-1] == far.run("docker exec placement-db-1 hostname -i")
+
+    # This Compose gives a hook no resolver settings, so a plain container stands in for a later one's.
+    write(near, "compose.yaml", text.replace("proxy]\n", "proxy]\n    pre_start: [{command: [ls]}]\n"))
+    assert "Install Compose 5.6" in refuse(near, "weave place --apply")
+    write(near, "compose.yaml", text)
+    job = {"networks": {"default": None, "proxy": None}, "triggers": {}}
+    zones = {"default": Zone("placement", is_own=True)}
+    lists = plan_names("job", {"job": job}, (), zones, HOST, project="placement")
+    options = " ".join(f"--{key.replace('_', '-')}={values[0]}" for key, values in lists.items())
+    fetch = f"docker run --rm --net placement --net proxy {options} busybox wget -qO- db/value"
+    assert near.run(fetch) == "original"
 
 
 def check_undo(near: LabHost, far: LabHost) -> None:

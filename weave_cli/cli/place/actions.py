@@ -57,7 +57,7 @@ def place(compose: Compose, named: Set[str] | None, *, force: bool, dry_run: boo
     edits = _list_edits(survey, override)
     _try_out(survey, override)
     effects = _describe_force(change, here) if force else ()
-    for warning in (*risks, *effects, *_list_warnings(survey, networks, here), *override.list_warnings()):
+    for warning in (*risks, *effects, *_list_warnings(survey, networks, here)):
         get_output().notice(f"WARNING: {escape_line(warning)}.")
     if not dry_run:
         edits = _apply(survey, override, edits)
@@ -167,14 +167,7 @@ def _plan_override(
         networks=networks,
         local={each.key for each in survey.networks} - {each.key for each in networks},
         lists={
-            name: plan_names(
-                name,
-                project.services,
-                () if name in away else away,
-                zones,
-                survey.resolver,
-                project=project.name,
-            )
+            name: plan_names(name, project.services, away, zones, survey.resolver, project=project.name)
             for name in project.services
         },
         with_data={

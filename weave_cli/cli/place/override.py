@@ -11,7 +11,7 @@ import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from weave_cli.base.constants import PLACED_INFIX, PLACEMENT_LABEL
+from weave_cli.base.constants import PLACEMENT_LABEL
 from weave_cli.cli.place.compose import Config, ProjectError, count_replicas, list_partners, list_services
 from weave_cli.cli.place.networks import Network, derive_name
 from weave_cli.cli.place.resolvers import list_names, qualify_name
@@ -214,17 +214,6 @@ class Override(NamedTuple):
             elif key not in self.local:
                 yield self._rename(key), _external(own.get(key, network["name"]))
         yield _MARKER_KEY, _external(self._marker_name)
-
-    def list_warnings(self) -> Iterator[str]:
-        """Before 5.6, Compose gives a hook no links. Only later versions show a hook's networks."""
-        for name, service in self._list_own():
-            is_pinned = any(PLACED_INFIX in link for link in self.lists[name].get("external_links", ()))
-            has_bare_hook = any("networks" not in hook for hook in service.get("pre_start", ()))
-            if self._is_here(name) and is_pinned and has_bare_hook:
-                yield (
-                    f"a pre_start hook of {name} may reach another project's container that has a service's"
-                    " name. Use Compose 5.6 or later, or write SERVICE.NETWORK in the hook"
-                )
 
     def verify(self, result: Config) -> None:
         """Raise ProjectError unless this is the placed project, and nothing else has changed."""

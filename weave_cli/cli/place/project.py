@@ -6,6 +6,7 @@ import hashlib
 import json
 import os
 from collections.abc import Collection, Mapping
+from typing import Final
 
 from weave_cli.cli.place import former_format, sections
 from weave_cli.cli.place.compose import HOSTS_KEY, Compose, Config, ProjectError, list_services
@@ -14,6 +15,8 @@ from weave_cli.cli.place.former_format import FormerPlacement
 from weave_cli.cli.place.git import Git
 from weave_cli.cli.place.layout import Layout
 from weave_cli.cli.place.resolvers import HostResolver
+
+_NAME_KEYS: Final = ("container_name", "hostname", "external_links")
 
 
 class Project:
@@ -95,7 +98,8 @@ def take_outline(config: Config) -> str:
     services = {
         name: [
             *(service.get(key) for key in (HOSTS_KEY, "networks", "network_mode", "links", "dns")),
-            *([key, service[key]] for key in ("container_name", "external_links") if key in service),
+            *([key, service[key]] for key in _NAME_KEYS if key in service),
+            *(service.keys() & {"pre_start"}),
             sorted(service.get("depends_on", ())),
             sorted(mount.get("source", "") for mount in service.get("volumes", ())),
         ]

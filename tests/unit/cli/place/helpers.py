@@ -86,10 +86,7 @@ def make_override(config, here, local=(), **fields):
         networks=networks,
         local=local,
         lists={
-            name: plan_names(
-                name, services, () if name in away else away, zones, HOST, project=config["name"]
-            )
-            for name in services
+            name: plan_names(name, services, away, zones, HOST, project=config["name"]) for name in services
         },
         with_data={name for name, mounts in map_mounts(config).items() if mounts},
     )._replace(**fields)

@@ -89,22 +89,6 @@ def test_the_services_of_this_host_have_the_targets_of_pinned_names_as_aliases()
     assert db["networks"] == {"placed-default": "null"}
 
 
-@pytest.mark.parametrize(
-    ("hook", "local", "here", "count"),
-    [
-        pytest.param({}, {"lan"}, {"web"}, 1, id="Compose 5.5"),
-        pytest.param({"networks": {"default": None}}, {"lan"}, {"web"}, 0, id="Compose 5.6"),
-        pytest.param({}, (), {"web"}, 0, id="only the project's networks"),
-        pytest.param({}, {"lan"}, set(), 0, id="on another host"),
-    ],
-)
-def test_a_hook_that_gets_no_links_causes_a_warning(hook, local, here, count):
-    web = {"image": "busybox", "networks": {"default": None, "lan": None}, "pre_start": [hook]}
-    networks = {key: {"name": f"shop_{key}"} for key in web["networks"]}
-    override = make_override(make_config({"web": web}, networks=networks), here, local)
-    assert len(list(override.list_warnings())) == count
-
-
 def test_a_network_may_have_the_key_elsewhere():
     text = render(web={"networks": {"elsewhere": None}}, networks={"elsewhere": {"name": "shop_elsewhere"}})
     assert list_networks(text, "web") == ["${COMPOSE_PROJECT_NAME}-elsewhere"]

@@ -95,6 +95,37 @@ def test_the_pinned_names_are_those_that_docker_gives_a_service(other, links):
     assert plan_names("web", services, ["db"], _ZONES, HOST, project="shop")["external_links"][1:] == links
 
 
+_HOOK = {"pre_start": [{"networks": {"default": None}}]}
+_JOB = {"triggers": {"manual": True}}
+
+
+@cases(
+    ("case", "search", "links"),
+    {
+        "a hook on a bridge": ({**_BRIDGED, **_HOOK}, [_NEAREST], _PINNED),
+        "a job on a bridge": ({**_BRIDGED, **_JOB}, [_NEAREST], None),
+        "a job on an external weave network": (_JOB, [_NEAREST, "_nearest.weave.local"], None),
+        "a job only on such a network": ({"networks": ["edge"], **_JOB}, ["_nearest.weave.local"], None),
+    },
+)
+def test_what_compose_gives_no_links_searches_first(case, search, links):
+    lists = plan(**case)
+    assert (lists["dns_search"], lists["dns_opt"]) == ([*search, "lan"], ["ndots:1"])
+    assert lists.get("external_links") == links
+
+
+@pytest.mark.parametrize("case", [_HOOK, _JOB, {"pre_start": [{}]}])
+def test_jobs_and_hooks_need_nothing_on_the_projects_own_networks(case):
+    assert plan(networks=["default"], **case) == plan(networks=["default"])
+
+
+@pytest.mark.parametrize("host", [HOST, _LIMITED])
+def test_a_hook_that_inherits_nothing_is_refused_on_its_own_host(host):
+    with pytest.raises(ProjectError, match="pre_start hook of service web"):
+        plan(host, pre_start=[{}])
+    assert plan(host, away=["web"], pre_start=[{}])
+
+
 def test_a_services_own_name_server_is_bypassed_only_on_request():
     assert "dns" not in plan(dns=["192.0.2.9"])
     assert "dns" not in plan(dns=["10.48.0.0"], depends_on={"db": {}})

@@ -36,7 +36,7 @@ def read_config(text):
             pytest.param(
                 f"{_PROJECT}    {line}\n", ["project shop has changed since it was placed here"], id=line
             )
-            for line in ("container_name: www", "external_links: [sql]")
+            for line in ("container_name: www", "hostname: www", "pre_start: [{}]", "external_links: [sql]")
         ),
     ],
 )
