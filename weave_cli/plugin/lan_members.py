@@ -15,7 +15,7 @@ from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import DockerError, StoreError
 from weave_cli.engine.async_client import AsyncDockerClient
 from weave_cli.engine.connection.client import Docker
-from weave_cli.engine.events import Event
+from weave_cli.engine.events import Event, NetworkEvent
 from weave_cli.engine.lan_networks import map_multicast_lan_members
 from weave_cli.engine.lookup import map_network_members
 from weave_cli.plugin.journal import Journal
@@ -43,6 +43,8 @@ class LanMembers:
         self._docker = docker
         self._journal = journal
         self._networks = set((journal.find_fact(_JOURNAL_KEY) or "").split())
+        #: The networks that a container on a LAN has joined since the plugin's start.
+        self._joined: set[str] = set()
         self._paused_until = float("-inf")
         self._wake = asyncio.Event()
 
@@ -53,6 +55,9 @@ class LanMembers:
     def on_event(self, event: Event) -> None:
         if event.action in ("destroy", "disconnect"):
             self.check_again()
+        elif isinstance(event, NetworkEvent) and event.network_id in self._joined:
+            # Until Docker has connected a container, its list lacks the network, and a check may drop it.
+            self._wake.set()
 
     async def run(self) -> None:
         """Compare the recorded networks with Docker's containers after each change, forever."""
@@ -75,8 +80,7 @@ class LanMembers:
         self._save(observation.networks)
         if observation.container:
             log.info("container %s gets no multicast route: it is also on a LAN", observation.container)
-            # Until Docker has connected the container, its list lacks this network, and a check may drop it.
-            asyncio.get_running_loop().call_later(_DEBOUNCE_S, self._wake.set)
+            self._joined.add(network_id)
         return observation.container is not None
 
     async def _ask_docker(self, network_id: str, endpoint_id: str) -> _Observation | None:

@@ -105,12 +105,14 @@ def test_a_check_during_a_connect_does_not_forget_the_container_on_a_lan(host, m
     host.docker.run("other", "shop")
     host.docker.remove("other")  # causes a check two seconds later
     host.wait(1)
-    host.docker.connect("shop", "player")
-    with monkeypatch.context() as patches:
+    with monkeypatch.context() as patches:  # the connect takes longer than any delay of a check
+        patches.setattr(host.engine, "report", report := Mock())
+        host.docker.connect("shop", "player")
         patches.setattr(lan_members, "map_multicast_lan_members", early_list := Mock(return_value={}))
-        host.wait(1.5)
+        host.wait(10)
     assert early_list.called
 
+    host.engine.report(*report.call_args.args, **report.call_args.kwargs)
     host.wait(5)
     monkeypatch.setattr(lan_members, "_observe", Mock(side_effect=DockerError("Docker is starting")))
     host.docker.run("web", "shop")
