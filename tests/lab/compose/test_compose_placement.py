@@ -221,7 +221,10 @@ def test_internal_network_on_a_host_with_only_networks(spare_pair: Pair) -> None
     near.run("weave launch --wait --only-networks edge $HOST2", timeout=180)
     for host in spare_pair:
         compose_plugin.install(host)
-        write(host, "compose.yaml", _INTERNAL_PROJECT)
+        text = _INTERNAL_PROJECT.replace("[default, back]", "[default, back, proxy]")
+        write(host, "compose.yaml", text + "---\nnetworks:\n  proxy: {external: true}\n")
+        host.run("docker network create proxy")
+    near.run("docker run -d --init --net proxy --network-alias db busybox sleep 1d")
     run(far, f"chown -R 1000 . $DOCKER_CONFIG && chmod 640 compose.yaml && {_AS_USER} weave place db && {UP}")
     assert run(far, f"stat -c %u:%a {OVERRIDE}") == "1000:640"
     assert "placement-not-applied" not in far.sh(f"{_AS_USER} weave doctor -o json", timeout=120).stdout
@@ -239,6 +242,8 @@ def test_internal_network_on_a_host_with_only_networks(spare_pair: Pair) -> None
     assert diagnose(near) == diagnose(far) == {}
 
     run(far, "docker compose down -t0")
+    ping = "docker exec placement-web-1 ping -c1 -W1 db"
+    until(lambda: "bad address" in near.sh(ping).stderr, 30, "web does not get the other project's db")
     assert "its data is in volume data on this host" in refuse(far, "weave place web")
     far.run("weave stop", timeout=120)
     until(lambda: len(report(near)["Router"]["Peers"]) == 1, 30, "the other host has left")

@@ -33,8 +33,6 @@ from tests.lab.compose.placed_project import (
 from tests.lab.harness.hosts import Lab, LabHost
 from tests.lab.helpers.checks import until
 from tests.lab.helpers.operations import at_once, report
-from tests.unit.cli.place.helpers import HOST
-from weave_cli.cli.place.resolvers import Zone, plan_names
 
 __all__ = ["pair"]
 
@@ -197,16 +195,9 @@ def check_foreign_database(near: LabHost, far: LabHost) -> None:
     found = near.run("docker exec placement-web-1 sh -c 'nslookup -type=a db. | grep ^Address | tail -n1'")
     assert found.split()[-1] == far.run("docker exec placement-db-1 hostname -i")
 
-    # This Compose gives a hook no resolver settings, so a plain container stands in for a later one's.
     write(near, "compose.yaml", text.replace("proxy]\n", "proxy]\n    pre_start: [{command: [ls]}]\n"))
-    assert "Install Compose 5.6" in refuse(near, "weave place --apply")
+    assert "hook of service web could reach another project's" in refuse(near, "weave place --apply")
     write(near, "compose.yaml", text)
-    job = {"networks": {"default": None, "proxy": None}, "triggers": {}}
-    zones = {"default": Zone("placement", is_own=True)}
-    lists = plan_names("job", {"job": job}, (), zones, HOST, project="placement")
-    options = " ".join(f"--{key.replace('_', '-')}={values[0]}" for key, values in lists.items())
-    fetch = f"docker run --rm --net placement --net proxy {options} busybox wget -qO- db/value"
-    assert near.run(fetch) == "original"
 
 
 def check_undo(near: LabHost, far: LabHost) -> None:

@@ -85,13 +85,11 @@ def plan_names(
     if name in away:
         away = ()  # a service that does not run here has nothing to find
     elif is_on_other_network:
-        _check_hooks(name, service)
-    # Compose gives neither a job nor a hook any links, but a hook inherits the resolver's settings.
-    is_job = "triggers" in service
-    searches_first = host.is_limited or (is_on_other_network and (is_job or "pre_start" in service))
+        _check_linkable(name, services, joined)
     own = service.get("dns", [])
     inner = [zone for zone in zones.values() if zone.server in own]
-    search = _list_domains(joined.values(), host, searches_first=searches_first)
+    domain = f"{NEAREST_LABEL}.{host.domain}" if host.is_limited else host.domain
+    search = [f"{zone.network}.{domain}" for zone in joined.values() if zone.is_own]
     lists = {"dns_search": [*search, *service.get("dns_search", host.search)]} if search else {}
     if all(key in joined and joined[key].is_internal for key in service["networks"]):
         lists["dns"] = [_choose_internal(name, [services[other] for other in away], joined).server, *own]
@@ -103,34 +101,14 @@ def plan_names(
             hint=f"Place both on one host. Or add {host.address} to its dns: weaveDNS then answers first, and"
             " sends public names to the host's name servers.",
         )
-    if searches_first and not has_ndots(options := service.get("dns_opt", host.options)):
+    if host.is_limited and not has_ndots(options := service.get("dns_opt", host.options)):
         lists["dns_opt"] = [*options, "ndots:1"]  # with Docker's ndots:0, musl ignores search domains
     links = [link for link in service.get("links", ()) if ":" in link and link.partition(":")[0] in away]
-    if is_on_other_network and not (host.is_limited or is_job):
+    if is_on_other_network and not _is_job(service):
         links = _pin_names(service, services, away, project)
     if links:
         lists["external_links"] = [*service.get("external_links", ()), *links]
     return {key: list(dict.fromkeys(values)) for key, values in lists.items()}
-
-
-def _check_hooks(name: str, service: Config) -> None:
-    """Only a Compose that passes a service's settings on to its hooks shows their networks."""
-    if any("networks" not in hook for hook in service.get("pre_start", ())):
-        raise ProjectError(
-            f"with this Compose, a pre_start hook of service {name} could reach another project's containers"
-            " by the names of its own services",
-            hint="Install Compose 5.6 or later. Or turn the hook into a service, on which this one depends"
-            " with 'condition: service_completed_successfully'.",
-        )
-
-
-def _list_domains(zones: Collection[Zone], host: HostResolver, *, searches_first: bool) -> list[str]:
-    domain = f"{NEAREST_LABEL}.{host.domain}" if searches_first else host.domain
-    domains = [f"{zone.network}.{domain}" for zone in zones if zone.is_own]
-    if searches_first and not host.is_limited and len(domains) < len(zones):
-        # Docker no longer forwards short names. Unlike a network's domain, this one keeps projects apart.
-        domains.append(domain)
-    return domains
 
 
 def list_names(name: str, service: Config, key: str) -> list[str]:
@@ -143,6 +121,35 @@ def list_names(name: str, service: Config, key: str) -> list[str]:
 
 def qualify_name(name: str, project: str) -> str:
     return f"{name}{PLACED_INFIX}{project}"
+
+
+def _is_job(service: Config) -> bool:
+    return "triggers" in service
+
+
+def _check_linkable(name: str, services: Mapping[str, Config], joined: Mapping[str, Zone]) -> None:
+    """Compose gives neither a job nor a hook any links.
+
+    A search domain is no substitute: until the other host has started `db`, a resolver goes on to ask Docker.
+    """
+    service = services[name]
+    peers = [
+        other
+        for other, each in services.items()
+        if other != name and not _is_job(each) and not joined.keys().isdisjoint(each.get("networks", ()))
+    ]
+    if not peers or not (_is_job(service) or service.get("pre_start")):
+        return
+    network = next(key for key in service["networks"] if not (key in joined and joined[key].is_own))
+    if _is_job(service):
+        client, remedy = f"job {name}", "with a profile, and start it with 'docker compose run'"
+    else:
+        client = f"a pre_start hook of service {name}"
+        remedy = f"on which {name} depends with 'condition: service_completed_successfully'"
+    raise ProjectError(
+        f"{client} could reach another project's {peers[0]} on network {network}",
+        hint=f"Make it a service {remedy}.",
+    )
 
 
 def _pin_names(

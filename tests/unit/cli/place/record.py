@@ -46,21 +46,12 @@ services:
   db: {image: busybox, volumes: ["rows:/rows"]}
 volumes: {rows: {}}
 """
-_ON_BRIDGE = """
-services:
-  web: {image: busybox, networks: [default, proxy], pre_start: [{command: [migrate]}]}
-  db: {image: busybox}
-jobs:
-  dump: {image: busybox, networks: [default, proxy], triggers: {manual: true}}
-networks: {proxy: {external: true}}
-"""
 #: Each project, and the services of this host.
 PROJECTS = {
     "job with its service": (_JOBS, {"db", "dump"}),
     "job alone": (_JOBS, {"mail"}),
     "hook on": (_HOOK, {"web"}),
     "hook off": (_HOOK, set()),
-    "job and hook on a bridge": (_ON_BRIDGE, {"web", "dump"}),
     "job with its own resources": (_JOB_RESOURCES, {"dump"}),
     "hook with its own resources": (_HOOK_RESOURCES, {"web"}),
 }

@@ -32,13 +32,7 @@ def test_jobs_and_hooks_are_only_on_networks_that_exist(name):
     services = (list_services(result)[each] for each in override.placement.here)
     containers = (each for service in services for each in (service, *service.get("pre_start", ())))
     names = {networks.get(key, {}).get("name") for each in containers for key in each["networks"]}
-    assert names <= {"proxy", *(network.name for network in override.networks)}
-
-
-def test_jobs_and_hooks_ask_weave_dns_before_a_bridge_answers():
-    services = list_services(load("job and hook on a bridge")[1])
-    for each in (services["dump"], *services["web"]["pre_start"]):
-        assert (each["dns_search"][0], each["dns_opt"]) == ("shop._nearest.weave.local", ["ndots:1"])
+    assert names <= {network.name for network in override.networks}
 
 
 def test_a_hook_with_its_own_networks_is_refused():

@@ -47,7 +47,7 @@ def test_a_service_gets_weave_dns_with_a_fallback_and_searches_only_its_own_netw
 def test_a_limited_host_searches_first(case, options):
     lists = plan(**{"host": _LIMITED, **_BRIDGED, **case})
     assert (lists["dns_search"], lists.get("dns_opt")) == ([_NEAREST, "lan"], options)
-    assert "external_links" not in lists
+    assert lists["external_links"] == _PINNED, "while api is stopped, the search ends with the short name"
 
 
 @cases(
@@ -95,35 +95,22 @@ def test_the_pinned_names_are_those_that_docker_gives_a_service(other, links):
     assert plan_names("web", services, ["db"], _ZONES, HOST, project="shop")["external_links"][1:] == links
 
 
-_HOOK = {"pre_start": [{"networks": {"default": None}}]}
-_JOB = {"triggers": {"manual": True}}
-
-
+@pytest.mark.parametrize("host", [HOST, _LIMITED])
 @cases(
-    ("case", "search", "links"),
+    ("case", "client"),
     {
-        "a hook on a bridge": ({**_BRIDGED, **_HOOK}, [_NEAREST], _PINNED),
-        "a job on a bridge": ({**_BRIDGED, **_JOB}, [_NEAREST], None),
-        "a job on an external weave network": (_JOB, [_NEAREST, "_nearest.weave.local"], None),
-        "a job only on such a network": ({"networks": ["edge"], **_JOB}, ["_nearest.weave.local"], None),
+        "a hook": ({"pre_start": [{}]}, "a pre_start hook of service web"),
+        "a job": ({"triggers": {"manual": True}}, "job web"),
     },
 )
-def test_what_compose_gives_no_links_searches_first(case, search, links):
-    lists = plan(**case)
-    assert (lists["dns_search"], lists["dns_opt"]) == ([*search, "lan"], ["ndots:1"])
-    assert lists.get("external_links") == links
-
-
-@pytest.mark.parametrize("case", [_HOOK, _JOB, {"pre_start": [{}]}])
-def test_jobs_and_hooks_need_nothing_on_the_projects_own_networks(case):
-    assert plan(networks=["default"], **case) == plan(networks=["default"])
-
-
-@pytest.mark.parametrize("host", [HOST, _LIMITED])
-def test_a_hook_that_inherits_nothing_is_refused_on_its_own_host(host):
-    with pytest.raises(ProjectError, match="pre_start hook of service web"):
-        plan(host, pre_start=[{}])
-    assert plan(host, away=["web"], pre_start=[{}])
+def test_what_needs_links_but_gets_none_is_refused(host, case, client):
+    for network in ("edge", "bridge"):
+        with pytest.raises(ProjectError, match=f"{client} could reach .* api on network {network}"):
+            plan(host, networks=["default", network], **case)
+    assert plan(host, networks=["default"], **case) == plan(host, networks=["default"])
+    assert plan(host, away=["web"], **case), "it runs on another host"
+    alone = plan(host, networks=["edge"], **case)
+    assert ("external_links" in alone) == ("pre_start" in case), "Compose rejects a job with that key"
 
 
 def test_a_services_own_name_server_is_bypassed_only_on_request():
