@@ -11,6 +11,7 @@ from weave_cli.base.constants import CONTENT_LABEL
 from weave_cli.base.errors import DockerError, WeaveError
 from weave_cli.deploy.config.host_config import config_path, read_config
 from weave_cli.deploy.config.values import DOCKER_ARGS
+from weave_cli.deploy.helper import recovery_job
 from weave_cli.deploy.systemd.service_units import RECOVERY_UNIT
 from weave_cli.lifecycle import record
 
@@ -252,9 +253,9 @@ def test_docker_restarts_during_a_change(machine, fault, policy, points):
     variables = dict.fromkeys(DOCKER_ARGS.values(), f"--restart={policy}")
     for _ in interrupt_everywhere(machine, "options", fault, points, variables):
         machine.run_recovery_job()
-        assert {item.host_config["RestartPolicy"]["Name"] for item in machine.engine.containers.values()} == {
-            policy
-        }
+        # A job that was created, but never started, stays until the next command.
+        daemons = (item for name, item in machine.engine.containers.items() if name != recovery_job.CONTAINER)
+        assert {item.host_config["RestartPolicy"]["Name"] for item in daemons} == {policy}
 
 
 def test_stopped_containers_are_pruned_before_recovery(machine, points):
