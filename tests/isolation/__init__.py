@@ -26,6 +26,8 @@ def isolate_run() -> None:
     Call it before any thread starts.
     """
     if not _has_namespaces():
+        if os.geteuid() == 0:
+            namespaces.give_up_network_changes()
         os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, (str(GUARD), os.environ.get("PYTHONPATH"))))
         runpy.run_path(str(GUARD / "sitecustomize.py"))
     elif os.geteuid() != 0:

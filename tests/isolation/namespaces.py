@@ -26,6 +26,7 @@ _CLONE_FS, _CLONE_NEWNS, _CLONE_NEWUSER, _CLONE_NEWNET = 0x200, 0x20000, 0x10000
 _MS_RDONLY, _MS_REMOUNT, _MS_BIND, _MS_REC, _MS_PRIVATE = 0x1, 0x20, 0x1000, 0x4000, 0x40000
 _SIOCSIFFLAGS, _IFF_UP = 0x8914, 0x1
 _CAPABILITY_VERSION_3: Final = 0x20080522
+_CAP_NET_ADMIN, _PR_SET_NO_NEW_PRIVS = 12, 38
 
 
 def enter() -> None:
@@ -62,6 +63,17 @@ def visit() -> Iterator[None]:
             _call("setns", mounts.fileno(), _CLONE_NEWNS)
             _call("setns", network.fileno(), _CLONE_NEWNET)
             os.chdir(directory)
+
+
+def give_up_network_changes() -> None:
+    """For a root that has no namespaces, as in a chroot. An audit hook does not see netlink's messages."""
+    header = struct.pack("Ii", _CAPABILITY_VERSION_3, 0)
+    words = (ctypes.c_uint32 * 6)()
+    _call("capget", header, words)
+    for index in range(3):  # the low words of the effective, permitted and inheritable sets
+        words[index] &= ~(1 << _CAP_NET_ADMIN)
+    _call("capset", header, words)
+    _call("prctl", _PR_SET_NO_NEW_PRIVS, *map(ctypes.c_ulong, (1, 0, 0, 0)))  # else root's children regain it
 
 
 def _hide(directory: Path) -> None:

@@ -24,12 +24,18 @@ router = socket.create_server(("127.0.0.1", 6784))
 subprocess.run(sys.argv[1:], check=True)
 """
 _CARELESS = """
-import contextlib, os, socket
+import contextlib, os, socket, subprocess
+def add_device():
+    if subprocess.run(["ip", "link", "add", "weave", "type", "bridge"], capture_output=True).returncode:
+        raise OSError
+    if not os.path.exists("/run/docker.sock"):  # this is not the machine's network
+        raise OSError
 for name, action in {
     "docker": lambda: socket.socket(socket.AF_UNIX).connect("/var/run/docker.sock"),
     "router": lambda: socket.create_connection(("127.0.0.1", 6784)),
     "unit": lambda: os.remove("/etc/systemd/system/weave.service"),
     "file": lambda: open("/etc/systemd/system/new.service", "w"),
+    "device": add_device,
 }.items():
     with contextlib.suppress(OSError):
         action()
@@ -51,7 +57,7 @@ def _run_on_machine(*command: str) -> list[str]:
 
 
 def test_everything_is_reachable_without_isolation() -> None:
-    assert _run_on_machine(sys.executable, "-c", _CARELESS) == ["docker", "router", "unit", "file"]
+    assert _run_on_machine(sys.executable, "-c", _CARELESS) == ["docker", "router", "unit", "file", "device"]
 
 
 @pytest.mark.parametrize("prefix", ["", "setpriv --bounding-set=-sys_admin"], ids=["namespaces", "guard"])

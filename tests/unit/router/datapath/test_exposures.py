@@ -96,6 +96,7 @@ async def test_settings_that_a_command_has_left_replace_the_stored_ones_for_good
         return upkeep.wanted
 
     monkeypatch.setattr(host_files, "host_root", lambda: str(tmp_path))
+    monkeypatch.setattr(exposures_module, "list_closed_exposures", list)
     store = Store(tmp_path / "weave.db")
     lan = (parse_cidr("192.168.1.0/24"),)
     first, second = Exposure(ONE, allow_from=lan), Exposure(TWO, masquerades=False, allow_from=lan)
