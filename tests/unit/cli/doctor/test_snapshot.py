@@ -35,7 +35,9 @@ def docker(tmp_path: Path) -> Iterator[FakeDockerApi]:
 
 
 @pytest.fixture
-def context(docker: FakeDockerApi) -> Iterator[CheckContext]:
+def context(docker: FakeDockerApi, monkeypatch: pytest.MonkeyPatch) -> Iterator[CheckContext]:
+    # Only root can read the firewall.
+    monkeypatch.setattr("weave_cli.cli.doctor.checks.gateway.has_lost_docker_rules", lambda _: False)
     report = mesh_report(2)
     report["DNS"] = {
         "Domain": "weave.local.",

@@ -1,13 +1,13 @@
 """The allocator in the router: the first division, lost data, takeovers, reserves and ephemeral hosts."""
 
 import asyncio
-import gc
 
 import pytest
 
 from tests.unit.router.assembled.hosts import eventually, settle
 from weave_cli.base.clock import read_steady
 from weave_cli.base.errors import UsageError
+from weave_cli.router import assembly
 from weave_cli.router.ipam import unrecorded_addresses
 from weave_cli.router.ipam.messages import decode_state
 
@@ -65,15 +65,16 @@ async def test_separate_meshes_merge_their_ranges(mesh):
 
 # A router that refuses to start exits without closing its database, because that would commit its changes.
 @pytest.mark.filterwarnings("ignore:unclosed database:ResourceWarning")
-async def test_restart_keeps_a_shared_range_and_name(mesh):
+async def test_restart_keeps_a_shared_range_and_name(mesh, mocker):
     one, _ = await mesh.launch(2, "--ipalloc-range=10.40.0.0/16")
     await one.restart()
     assert one.report()["IPAM"]["Range"] == "10.40.0.0/16"
     assert await one.allocate("web") == "10.40.0.2/16"
     await one.stop()
+    store = mocker.spy(assembly, "Store")
     with pytest.raises(UsageError, match="would lose them"):
         await one.start("--name=7a::9")
-    gc.collect()
+    store.spy_return.close()  # a real router exits here
 
 
 async def test_addresses_in_use_are_reserved_after_the_database_is_lost(mesh):
