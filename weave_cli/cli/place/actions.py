@@ -109,7 +109,7 @@ def _list_warnings(survey: Survey, networks: Sequence[Network], here: Set[str]) 
     for name, job in project.config["jobs"].items():
         may_be_registered = survey.last is None or name in survey.last.here
         if job["triggers"].get("schedule") and may_be_registered and name not in here:
-            yield f"if job {name} is scheduled here, end that with 'docker compose up -d --remove-orphans'"
+            yield f"job {name} may keep running here until you run 'docker compose up -d --remove-orphans'"
     zones = survey.map_zones(networks, survey.shared)
     for name in sorted(here):
         joined = zones.keys() & project.services[name].get("networks", ())

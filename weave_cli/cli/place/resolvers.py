@@ -81,11 +81,11 @@ def plan_names(
             f"Docker gives containers the name server {host.bypassed}, which weaveDNS would bypass",
             hint="Run 'weave dns-default enable', so that weaveDNS forwards to it.",
         )
-    is_on_other_network = not all(key in joined and joined[key].is_own for key in service["networks"])
+    foreign = [key for key in service["networks"] if not (key in joined and joined[key].is_own)]
     if name in away:
         away = ()  # a service that does not run here has nothing to find
-    elif is_on_other_network:
-        _check_linkable(name, services, joined)
+    elif foreign:
+        _check_linkable(name, services, joined, foreign[0])
     own = service.get("dns", [])
     inner = [zone for zone in zones.values() if zone.server in own]
     domain = f"{NEAREST_LABEL}.{host.domain}" if host.is_limited else host.domain
@@ -104,7 +104,7 @@ def plan_names(
     if host.is_limited and not has_ndots(options := service.get("dns_opt", host.options)):
         lists["dns_opt"] = [*options, "ndots:1"]  # with Docker's ndots:0, musl ignores search domains
     links = [link for link in service.get("links", ()) if ":" in link and link.partition(":")[0] in away]
-    if is_on_other_network and not _is_job(service):
+    if foreign and not _is_job(service):
         links = _pin_names(service, services, away, project)
     if links:
         lists["external_links"] = [*service.get("external_links", ()), *links]
@@ -127,7 +127,9 @@ def _is_job(service: Config) -> bool:
     return "triggers" in service
 
 
-def _check_linkable(name: str, services: Mapping[str, Config], joined: Mapping[str, Zone]) -> None:
+def _check_linkable(
+    name: str, services: Mapping[str, Config], joined: Mapping[str, Zone], network: str
+) -> None:
     """Compose gives neither a job nor a hook any links.
 
     A search domain is no substitute: until the other host has started `db`, a resolver goes on to ask Docker.
@@ -140,7 +142,6 @@ def _check_linkable(name: str, services: Mapping[str, Config], joined: Mapping[s
     ]
     if not peers or not (_is_job(service) or service.get("pre_start")):
         return
-    network = next(key for key in service["networks"] if not (key in joined and joined[key].is_own))
     if _is_job(service):
         client, remedy = f"job {name}", "with a profile, and start it with 'docker compose run'"
     else:
