@@ -52,8 +52,8 @@ def _find_host(name: str, service: str, nicknames: Mapping[str, str]) -> str:
     if not matches:
         raise ProjectError(
             f"service {service} is to run on {escape_line(name):.80}, but the mesh has no such host",
-            hint=f"Correct {HOSTS_KEY}, or let that host join first. The hosts are:"
-            f" {', '.join(sorted(nicknames.values()))}",
+            hint=f"Correct {HOSTS_KEY}, let that host join first, or rename one with"
+            f" 'weave relaunch --nickname NAME'. The hosts are: {', '.join(sorted(nicknames.values()))}",
         )
     if len(matches) > 1:
         raise ProjectError(
