@@ -12,6 +12,7 @@ from tests.machines.checks import SETTLE_S, wait_for_ping
 from tests.machines.machine import Machine
 from tests.machines.matrix import DEBIAN_12, DEBIAN_UNSTABLE, Row
 from tests.short_run import mark_others_full
+from weave_cli.engine.gateway_settings import NAME_OPTION
 
 _ROWS = (
     Row(userland=DEBIAN_12, kernel="bullseye", firewall="legacy"),
@@ -27,6 +28,8 @@ _COUNT_BUSY_FILTERS = (
 @pytest.mark.parametrize("row", mark_others_full(_ROWS, _ROWS[0]), ids=str)
 def test_frames_take_the_shortcut_until_a_rule_applies(machine: Machine, peer: LabHost) -> None:
     peer.run("weave launch --proxy=false", timeout=600)
+    # On the user-mode machine, Docker can take longer to create this network than the plugin waits.
+    machine.run(f"docker network create -o {NAME_OPTION}=docker_gwbridge docker_gwbridge", timeout=300)
     machine.run(f"modprobe br_netfilter; weave launch --proxy=false {peer.ip}", timeout=600)
     for host in (machine, peer):
         host.run("docker run -d --init --name box --net=weave busybox sleep 1d", timeout=300)
