@@ -127,6 +127,8 @@ class ContainerRestarter:
     def on_event(self, event: Event) -> None:
         if event.action in _CHANGES and event.container_id in self._waiting:
             self._plan_checks(0.0)
+        elif event.action == "kill":  # a user is stopping it, so its sidecars' next failure is not weave's
+            self._set_delayed(self._delayed - {event.container_id})
 
     def _plan_checks(self, *delays_s: float) -> None:
         self._checks_at.update(_now() + delay_s for delay_s in delays_s)
@@ -174,7 +176,7 @@ class ContainerRestarter:
         self._waiting.update(wanted, busy)
         self._report_waiting(self._waiting.list_names())
         is_over = not (wanted or busy or self._checks_at)
-        self._set_delayed(frozenset() if is_over else delayed | {entry.id for entry in wanted})
+        self._set_delayed(frozenset() if is_over else self._delayed | {entry.id for entry in wanted})
         for stage in list_stages(wanted):
             all_due = await self._list_due()
             if due := [entry for entry in stage if entry in all_due]:

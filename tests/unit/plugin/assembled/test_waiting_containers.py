@@ -148,6 +148,23 @@ def test_a_sidecar_is_started_by_the_next_process_if_the_plugin_is_killed(host, 
     assert attempts == ([] if is_owner_stopped else ["owner-sidecar"]) and not read_verdict(host)
 
 
+def test_a_sidecar_stays_down_if_it_fails_after_a_user_has_stopped_the_started_owner(host):
+    host.launch()
+    host.docker.run("owner", restart="always")
+    host.docker.run("sidecar", "container:owner", restart="always")
+    host.docker.stop("sidecar", "owner")
+    host.plugin.stop()
+    fail_to_start(host, "owner")
+    host.start_plugin()
+    host.wait(3)
+    assert list_running(host) == ["owner"]
+    host.docker.stop("owner")
+    fail_to_start(host, "sidecar")
+    host.docker.start("owner")
+    host.wait(90)
+    assert list_running(host) == ["owner"]
+
+
 def test_a_failed_docker_run_is_completed_only_with_a_restart_policy_and_a_name(host):
     policies = {"web": "always", "job": "no", "eager_turing": "always", "leftover": "always"}
     host.launch()
