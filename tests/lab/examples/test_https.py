@@ -7,7 +7,6 @@ import shutil
 import socket
 import time
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 from typing import Final
 
 import pytest
@@ -71,7 +70,7 @@ def test_a_server_publishes_a_site_at_home_and_reaches_nothing_else(
             check_broadcasts_stay_in_project(home)
             check_other_project_is_blocked(home)
             if is_complete:
-                check_second_project(internet, server, home)
+                check_second_project(internet, home)
             https_labels.check_real_project(internet, server, home)
             assert internet.count_accounts() == 1, "the restarted Traefik has kept its account"
             https_variants.check_tcp_and_udp(internet, server, home)
@@ -125,23 +124,20 @@ def check_broadcasts_stay_in_project(home: LabHost) -> None:
             assert listener.recv(64) == group.encode()
 
 
-def check_second_project(internet: Internet, server: LabHost, home: LabHost) -> None:
-    """A copy of the project has another password, and at first the same name for its middleware."""
+def check_second_project(internet: Internet, home: LabHost) -> None:
+    """A copy of the project has another login, but the same names for its routers and its middleware."""
     shutil.copytree(DOCS / "examples/https/home", home.outside(_BLOG))
     replace_in_file(home, f"{_BLOG}/compose.yaml", "name: photos", "name: blog")
-    labels = f"{_BLOG}/compose.override.yaml"
-    for prefix in ("http.routers.", "http.services.", "Host(`"):
-        replace_in_file(home, labels, prefix, f"{prefix}blog-")
+    replace_in_file(home, f"{_BLOG}/compose.override.yaml", "Host(`", "Host(`blog-")
     in_project(
         home, """echo "EDGE_LOGIN='bob:$(openssl passwd -apr1)'" >.env && docker compose up -d""", _BLOG
     )
-    find_fix(server, "define the same Traefik middleware photos-login differently")
-    until(lambda: "404" in internet.visit("curl https://admin.example.com"), 60, "Traefik drops the route")
 
-    replace_in_file(home, labels, "photos-login", "blog-login")
-    in_project(home, "docker compose up -d", _BLOG)
-    visit = partial(internet.visit, "curl -u bob https://blog-admin.example.com", stdin=f"{PASSWORD}\n")
-    until(lambda: visit() == "admin", 180, "the second project has a certificate and its own password")
+    def visit(user: str, site: str) -> str:
+        return internet.visit(f"curl -u {user} https://{site}.example.com", stdin=f"{PASSWORD}\n")
+
+    until(lambda: visit("bob", "blog-admin") == "admin", 180, "the second project has a certificate")
+    assert visit("alice", "blog-admin") == visit("bob", "admin") == "401 Unauthorized"
     check_sites(internet)
     in_project(home, "docker compose down", _BLOG)
 

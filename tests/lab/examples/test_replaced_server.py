@@ -82,7 +82,7 @@ def reinstall(lab: Lab, server: LabHost, internet: Internet) -> None:
 
 def revoke_first(server: LabHost, home: LabHost) -> None:
     """The user starts the guide from the top, which gives the new server a mesh of its own."""
-    *_, invitation = [server.run(command, timeout=240) for command in read_server_steps(1)]
+    _, invitation, _ = [server.run(command, timeout=240) for command in read_server_steps(1)]
     refusal = home.sh(invitation).stderr
     assert re.search("weave revoke .* here.*'weave reset' there", " ".join(refusal.split())), refusal
 
