@@ -11,11 +11,13 @@ from weave_cli.diagnosis.findings import SEE_DOCTOR, Finding, note, ok, warning
 from weave_cli.net.ipv6 import MIN_IPV6_MTU
 from weave_cli.router_api.report.mtu import MtuReport, PeerMtu
 
-#: Restarting containers one by one does not help, because new ones get the MTU of those that run.
-ADJUST_CONTAINERS: Final = decide(
+#: A restart is no remedy: without the plugin, a container on one of its networks would stay down.
+ADJUST_BY_PLUGIN: Final = decide(
     "The plugin adjusts running containers, but stays part of this host's configuration",
-    "weave relaunch --plugin",
-) + advise("Or stop all of them for ten seconds.")
+    "weave relaunch --recreate plugin",
+)
+#: Restarting containers one by one does not help, because new ones get the MTU of those that run.
+ADJUST_CONTAINERS: Final = ADJUST_BY_PLUGIN + advise("Or stop all of them for ten seconds.")
 
 
 def is_at_minimum(mtu: MtuReport | None) -> bool:

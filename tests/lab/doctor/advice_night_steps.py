@@ -53,13 +53,14 @@ def start_again(host: LabHost) -> None:
     host.run("docker start kept side", timeout=LIMIT_S)
 
 
-def restart_for_the_mtu(scene: Scene) -> None:
+def correct_the_mtu(scene: Scene) -> None:
     host = scene.host
-    host.run("weave stop-proxy")  # it would correct the MTU itself
-    host.run("; ".join(f"ip link set {find_port(host, name)} mtu 9000" for name in ("kept", "scratch")))
-    paste(host, "containers.mtu")
-    assert "containers.mtu" not in [row["code"] for row in diagnose(host)]
-    host.run("weave relaunch --recreate proxy", timeout=LIMIT_S)
+    host.run("weave stop-plugin")  # it would correct the MTU itself
+    for name, mtu in (("kept", 9000), ("scratch", 1300)):
+        host.run(f"ip link set {find_port(host, name)} mtu {mtu}")
+    codes = ("containers.mtu", "containers.small-mtu")
+    paste(host, *codes)
+    until(lambda: not [row for row in diagnose(host) if row["code"] in codes], 60, "both MTUs are right")
 
 
 def replace_a_fixed_address(scene: Scene) -> None:

@@ -35,7 +35,7 @@ ROWS = (
 )
 
 NIGHT_ROWS = (
-    Row(night.restart_for_the_mtu),
+    Row(night.correct_the_mtu),
     Row(night.replace_a_fixed_address),
     Row(night.remove_a_stopped_service),
     Row(night.remove_named_devices_and_sockets),

@@ -24,7 +24,7 @@ from weave_cli.base.constants import (
 )
 from weave_cli.base.docker_service import advise_on_docker_restart, find_docker_service
 from weave_cli.base.escaping import quote_word
-from weave_cli.base.fixes import Safe, advise, decide, offer, paste
+from weave_cli.base.fixes import Safe, advise, decide, paste
 from weave_cli.base.plurals import format_count
 from weave_cli.base.processes import PROC, read_name
 from weave_cli.cli.doctor.checks.docker_answers import check_docker_answers
@@ -39,13 +39,14 @@ from weave_cli.deploy.proxy_beacon import find_proxy
 from weave_cli.diagnosis.address_use import UnrecordedAddress, UsedAddress, find_shared
 from weave_cli.diagnosis.decisions import advise_on_fixed_mtu
 from weave_cli.diagnosis.findings import Finding, failure, ok, warning
+from weave_cli.diagnosis.mtu import ADJUST_BY_PLUGIN
 from weave_cli.engine import lookup
 from weave_cli.engine.attachments import has_endpoint, list_driver_networks
 from weave_cli.engine.connection.client import Docker, get_live
 from weave_cli.engine.container_values import RunningContainer, read_endpoints
 from weave_cli.engine.lookup import map_network_members
 from weave_cli.engine.network_references import is_created_on
-from weave_cli.engine.restarts.restart_advice import advise_on_change, advise_on_restart
+from weave_cli.engine.restarts.restart_advice import advise_on_change
 from weave_cli.host.devices.guest_mtu import LargerMtu, find_larger_mtus, has_ipv6_address
 from weave_cli.host.devices.veth import is_link_present
 from weave_cli.host.netlink.netns import read_interfaces
@@ -64,7 +65,7 @@ def check_containers(context: CheckContext) -> Iterator[Finding]:
     client = context.docker
     running = lookup.list_running(client)
     with_network = [container for container in running if container.has_own_network]
-    yield from check_mtus(client, with_network)
+    yield from check_mtus(with_network)
     yield from check_interfaces(context, with_network)
     problems = context.report.get("NetworkProblems", ()) if context.report else ()
     unrecorded: Sequence[UnrecordedAddress] = ()
@@ -93,30 +94,26 @@ def check_containers(context: CheckContext) -> Iterator[Finding]:
     yield from check_proxied(lookup.list_proxied(client), waiting, proxy_is_ready=find_proxy() is not None)
 
 
-def check_mtus(client: Docker, containers: Sequence[RunningContainer]) -> Iterator[Finding]:
+def check_mtus(containers: Sequence[RunningContainer]) -> Iterator[Finding]:
     """Check all interfaces on the bridge, including those of Docker with `--bridge=weave`, LXC or podman."""
     for larger in find_larger_mtus():
         names = (container.name for container in containers if larger.is_of(container.pid))
-        yield _explain_mtu(client, next(names, None), larger)
+        yield _explain_mtu(next(names, None), larger)
 
 
-def _explain_mtu(client: Docker, container: str | None, larger: LargerMtu) -> Finding:
+def _explain_mtu(container: str | None, larger: LargerMtu) -> Finding:
     if larger.bridge_mtu < MIN_IPV6_MTU and has_ipv6_address(larger):
         fix = advise("With a lower MTU, it cannot start again.") + advise_on_fixed_mtu(MIN_IPV6_MTU)
     elif container is None and larger.port.startswith(_VETH_PREFIX):
         fix = advise(f"in that container: ip link set {quote_word(larger.interface)} mtu {larger.bridge_mtu}")
     elif container and larger.interface == GUEST_LINK:
-        # A restart would remove the interface that `weave attach` added.
         fix = paste(Safe.SET_PORT_MTU, container, larger.interface, larger.port, str(larger.bridge_mtu))
     elif container and larger.port.startswith(_VETH_PREFIX):
-        fix = advise_on_restart(client, [container])
+        fix = ADJUST_BY_PLUGIN
     else:
         when = f'After setting "mtu": {larger.bridge_mtu} in {find_docker_service().config_file}'
-        fix = offer(
-            paste(Safe.RECREATE, "plugin"),
-            "The plugin lowers it, but stays part of this host's configuration",
-        )
-        fix += advise("Or configure Docker's own network.") + advise_on_docker_restart(when=when)
+        fix = ADJUST_BY_PLUGIN + advise("Or configure Docker's own network.")
+        fix += advise_on_docker_restart(when=when)
     name = container or f"on port {larger.port}"
     return warning(
         "containers.mtu",

@@ -9,9 +9,7 @@ from weave_cli.cli.doctor.context import CheckContext
 from weave_cli.diagnosis.advice import advise_on_mtu
 from weave_cli.diagnosis.connections import uses_wireguard
 from weave_cli.diagnosis.findings import Finding, note, ok, warning
-from weave_cli.diagnosis.mtu import is_at_minimum
-from weave_cli.engine.connection.client import Docker
-from weave_cli.engine.restarts.restart_advice import advise_on_restart
+from weave_cli.diagnosis.mtu import ADJUST_BY_PLUGIN, is_at_minimum
 from weave_cli.host.devices.bridge import read_bridge
 from weave_cli.host.devices.port_mtus import read_network_mtu
 from weave_cli.host.netlink.routes import read_underlay_mtu
@@ -27,7 +25,7 @@ def check_mtu(context: CheckContext) -> Iterator[Finding]:
         yield check_own_mtu(context.report["Router"], read_network_mtu(bridge.mtu), read_underlay_mtu())
     if context.client is not None:
         for smaller in find_smaller_mtus(context.client):
-            yield explain_smaller(context.client, smaller)
+            yield explain_smaller(smaller)
 
 
 def check_own_mtu(router: Router, mtu: int, underlay_mtu: int) -> Finding:
@@ -53,13 +51,11 @@ def check_own_mtu(router: Router, mtu: int, underlay_mtu: int) -> Finding:
     )
 
 
-def explain_smaller(client: Docker, smaller: SmallerMtu) -> Finding:
+def explain_smaller(smaller: SmallerMtu) -> Finding:
+    name = smaller.container or f"on port {smaller.port.name}"
+    fix = ADJUST_BY_PLUGIN
     if smaller.container is None:
-        name = f"on port {smaller.port.name}"
-        fix = advise("detach it and attach it again, or launch the plugin, which raises the MTU")
-    else:
-        name = smaller.container
-        fix = advise_on_restart(client, [name])
+        fix += advise("Or detach it and attach it again.")
     return warning(
         "containers.small-mtu",
         f"container {name} has an MTU of {smaller.port.mtu}, but new containers get {smaller.wanted}",

@@ -32,8 +32,8 @@ def test_container_attached_twice(mocker: MockerFixture, attached: str, message:
 @pytest.mark.parametrize(
     ("interface", "remedy"),
     [
-        ("eth0", "configuration. To go ahead, run: weave relaunch --recreate plugin"),
-        ("ethwe0", "docker restart a"),
+        ("eth0", "configuration. To go ahead, run: weave relaunch --recreate plugin  # Or configure"),
+        ("ethwe0", "run: weave relaunch --recreate plugin"),
         ("ethwe", "ip link set ethwe mtu 1450"),
     ],
 )
@@ -43,7 +43,7 @@ def test_container_with_a_larger_mtu_than_its_bridge(
     port = "veth1" if interface == "eth0" else "vethwl1"
     larger = LargerMtu(process=os.getpid(), interface=interface, port=port, mtu=1500, bridge_mtu=1450)
     mocker.patch.object(containers, "find_larger_mtus", return_value=[larger])
-    (finding,) = containers.check_mtus(FakeEngine().client, [stub(name="a", pid=os.getpid())])
+    (finding,) = containers.check_mtus([stub(name="a", pid=os.getpid())])
     assert finding.message == "container a has an MTU of 1500, but its network allows 1450"
     assert remedy in str(finding.fix)
 
