@@ -20,7 +20,7 @@ from typing import Final
 
 from tests.bench.bench_footprint import measure_cpu_ms, read_memory_mb
 from tests.bench.bench_starts import ANNOUNCING_S, DAEMONS, DEADLINE_S, measure_starts, read_rows
-from tests.bench.docker_hosts import install_build
+from tests.bench.builds import install_build
 from tests.bench.growth import Figures
 from tests.bench.measure import Row, run_benchmark
 from tests.bench.start_cost import IDLE, ROUND_S

@@ -15,7 +15,7 @@ from functools import partial
 from typing import Final
 
 from tests.bench.bench_starts import ANNOUNCING_S, DEADLINE_S, read_rows
-from tests.bench.docker_hosts import install_build
+from tests.bench.builds import install_build
 from tests.bench.measure import Row, run_benchmark
 from tests.lab.harness import engines
 from tests.lab.harness.hosts import Lab

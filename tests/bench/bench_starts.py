@@ -20,7 +20,8 @@ import time
 from functools import partial
 from typing import Any, Final
 
-from tests.bench.docker_hosts import REPOSITORY, install_builds
+from tests.bench.builds import install_builds
+from tests.bench.docker_hosts import REPOSITORY
 from tests.bench.growth import Figures, render_growth
 from tests.bench.measure import prepare_process
 from tests.bench.start_cost import IDLE, PROGRAMS

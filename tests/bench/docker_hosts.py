@@ -16,7 +16,6 @@ from tests.lab.harness import engines
 from tests.lab.harness.box import BoxError
 from tests.lab.harness.hosts import EngineStartError, Lab, LabHost
 from tests.lab.harness.shell import CommandError
-from tests.lab.helpers.other_builds import DIRECTORY, install_release
 
 Hosts = tuple[LabHost, LabHost]
 
@@ -54,25 +53,6 @@ def run_on_hosts(hosts: Hosts, benchmark: Callable[[Hosts], list[Row]]) -> list[
         return benchmark(hosts)
     except (CommandError, EngineStartError, BoxError) as error:
         raise BenchError(str(error)) from error
-
-
-def install_build(host: LabHost, release: str | None) -> None:
-    """Install a release as `OTHER`, or this code in the same way."""
-    if release:
-        install_release(host, release)
-    else:
-        host.run(f"mkdir -p {DIRECTORY} && cp -a {REPOSITORY}/weave_cli {DIRECTORY}")
-        host.run(f"python -m compileall -q {DIRECTORY}", timeout=300)
-
-
-def install_builds(lab: Lab, release: str | None) -> dict[str, LabHost]:
-    """Install this code as `OTHER` on one host, and a release in the same way on another."""
-    hosts = {"new": lab.host(1)}
-    install_build(hosts["new"], None)
-    if release:
-        hosts["old"] = lab.host(2)
-        install_build(hosts["old"], release)
-    return hosts
 
 
 def launch(hosts: Hosts, options: str = "") -> None:

@@ -18,7 +18,7 @@ from tests.machines.machine import WITHOUT_DOCKER, Machine
 from tests.machines.matrix import DEBIAN_12, DEBIAN_UNSTABLE, Row
 
 _TESTS: Final = Path(__file__).parents[1]
-_FILES: Final = (
+FILES: Final = (
     "bench/*.py",
     "lab/**/*.py",
     "lab/harness/boot.sh",
@@ -62,7 +62,7 @@ def main() -> int:
             row, lab, is_isolated=True, boot_options=_BOOT_OPTIONS, cpu=options.cpu, instruction_ns=1
         ) as machine,
     ):
-        machine.copy_in((file for pattern in _FILES for file in _TESTS.glob(pattern)), "/opt/checkout")
+        machine.copy_in((file for pattern in FILES for file in _TESTS.glob(pattern)), "/opt/checkout")
         machine.run(_PREPARE.format(engine=row.userland.engine))
         result = machine.sh(
             "cd /opt/checkout && python -m tests.bench.bench_compare --encrypted-only --profile --runs=0"
