@@ -12,7 +12,7 @@ those in an emulated machine. Their references are in routed_wireguard.py.
 The CPU cost is the mean over all turns, from a flow's start until after its shortcut has expired and been
 replaced. br_netfilter starts out turned off, and each engine decides whether to turn it on: the overlay's
 hosts always filter, because they are a swarm. The router's own CPU time is not included. The figures in
-docs/benchmarks.md use `--seconds 30` without bridge filtering, and the chart shows the last of those runs.
+docs/benchmarks.md use `--seconds 30`.
 """
 
 from __future__ import annotations
