@@ -67,6 +67,9 @@ class DockerCommands:
         for name in names:
             self.call("POST", f"/containers/{name}/stop")
 
+    def kill(self, name):
+        self.call("POST", f"/containers/{name}/kill")
+
     def remove(self, name):
         self.call("DELETE", f"/containers/{name}?force=1")
 

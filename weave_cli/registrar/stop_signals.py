@@ -16,6 +16,8 @@ from weave_cli.engine.events import ContainerEvent, Event
 _DEFAULT_TIMEOUT_S: Final = 10
 #: Time for Docker to kill the container after the timeout.
 _MARGIN_S: Final = 2.0
+#: The exit status after SIGKILL, whose event `read_event` leaves out.
+_KILLED: Final = 128 + signal.SIGKILL
 #: Docker's numbers, which do not depend on the C library.
 _REALTIME: Final = {"RTMIN": 34, "RTMAX": 64}
 
@@ -31,6 +33,12 @@ class StopSignals:
             self._sent_at.setdefault(event.container_id, {})[event.signal] = now
         elif event.action in ("start", "die", "destroy"):
             self._sent_at.pop(event.container_id, None)
+
+    def is_exit_after_signal(self, event: Event) -> bool:
+        """Whether this event ends a container that got a signal. Call it before `on_event`."""
+        if not isinstance(event, ContainerEvent) or event.action != "die":
+            return False
+        return event.container_id in self._sent_at or event.exit_status == _KILLED
 
     def has_signal_since(self, container_id: str, since: float) -> bool:
         """Whether the container got any signal after that time."""

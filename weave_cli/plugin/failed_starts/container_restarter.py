@@ -42,6 +42,7 @@ from weave_cli.plugin.failed_starts.failure_times import select_wanted
 from weave_cli.plugin.failed_starts.waiting_list import WaitingList
 from weave_cli.plugin.journal import Journal
 from weave_cli.registrar.router_monitor import RouterMonitor
+from weave_cli.registrar.stop_signals import StopSignals
 
 log = logging.getLogger(__name__)
 
@@ -97,6 +98,7 @@ class ContainerRestarter:
         self._on_started = on_started
         self._report_waiting = report_waiting
         self._waiting = WaitingList()
+        self._signals = StopSignals()
         self._fingerprints = fingerprints
         self._pauses_s = pauses_s
         self._slots = asyncio.Semaphore(_MAX_PARALLEL)
@@ -127,8 +129,10 @@ class ContainerRestarter:
     def on_event(self, event: Event) -> None:
         if event.action in _CHANGES and event.container_id in self._waiting:
             self._plan_checks(0.0)
-        elif event.action == "kill":  # a user is stopping it, so its sidecars' next failure is not weave's
+        elif self._signals.is_exit_after_signal(event):
+            # A user has stopped it, so its sidecars' next failure is not weave's.
             self._set_delayed(self._delayed - {event.container_id})
+        self._signals.on_event(event, _now())
 
     def _plan_checks(self, *delays_s: float) -> None:
         self._checks_at.update(_now() + delay_s for delay_s in delays_s)

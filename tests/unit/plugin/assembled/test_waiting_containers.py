@@ -148,7 +148,8 @@ def test_a_sidecar_is_started_by_the_next_process_if_the_plugin_is_killed(host, 
     assert attempts == ([] if is_owner_stopped else ["owner-sidecar"]) and not read_verdict(host)
 
 
-def test_a_sidecar_stays_down_if_it_fails_after_a_user_has_stopped_the_started_owner(host):
+@pytest.mark.parametrize("command", ["stop", "kill"])
+def test_a_sidecar_stays_down_if_it_fails_after_a_user_has_stopped_the_started_owner(host, command):
     host.launch()
     host.docker.run("owner", restart="always")
     host.docker.run("sidecar", "container:owner", restart="always")
@@ -158,11 +159,31 @@ def test_a_sidecar_stays_down_if_it_fails_after_a_user_has_stopped_the_started_o
     host.start_plugin()
     host.wait(3)
     assert list_running(host) == ["owner"]
-    host.docker.stop("owner")
+    getattr(host.docker, command)("owner")
     fail_to_start(host, "sidecar")
     host.docker.start("owner")
     host.wait(90)
     assert list_running(host) == ["owner"]
+
+
+@pytest.mark.parametrize(("action", "details"), [("kill", {"signal": "1"}), ("die", {"exitCode": "1"})])
+def test_a_sidecar_keeps_waiting_while_its_owner_reloads_or_crashes(host, action, details):
+    host.launch()
+    host.docker.run("owner", restart="always")
+    host.docker.run("sidecar", "container:owner", restart="always")
+    host.docker.stop("sidecar", "owner")
+    host.plugin.stop()
+    fail_to_start(host, "owner", "sidecar")
+    errors = {"sidecar": host.engine.containers["sidecar"].error}
+    record_starts(host, errors)
+    host.start_plugin()
+    host.wait(3)
+    assert list_running(host) == ["owner"]
+    host.engine.report("container", action, host.engine.containers["owner"].id, **details)
+    host.wait(3)
+    errors.clear()
+    host.wait(90)
+    assert list_running(host) == ["owner", "sidecar"]
 
 
 def test_a_failed_docker_run_is_completed_only_with_a_restart_policy_and_a_name(host):
