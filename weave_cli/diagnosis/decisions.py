@@ -56,5 +56,5 @@ def advise_on_clock(where: str) -> Fix:
 
 
 def advise_on_fixed_mtu(mtu: int, where: str = "On all hosts") -> Fix:
-    cost = "The MTU then no longer adapts, and running containers need a restart"
+    cost = "The MTU then no longer adapts, and only the plugin adjusts running containers"
     return decide(cost, f"WEAVE_MTU={mtu} weave relaunch", when=where)
